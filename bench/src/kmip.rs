@@ -19,7 +19,7 @@ pub(crate) fn script<'a>(
     let python =
         environment.into_iter().fold(python, |python, (name, value)| python.env(name, value));
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
-    python.env("PATH", path).arg("-B").arg(release().join("../../tests/clients/kmip").join(name))
+    python.env("PATH", path).arg(release().join("../../tests/clients/kmip").join(name))
 }
 
 /// Starts the region's KMIP gateway. Returns false if the programs in this folder have none.

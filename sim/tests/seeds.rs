@@ -160,7 +160,7 @@ fn a_far_member_stays_current_and_goes_on_with_one_near_one() {
 
 #[test]
 fn slow_machines_elect_and_keep_a_leader() {
-    for name in ["slow-disks", "slow-faults", "starved"] {
+    for name in selected(["slow-disks", "slow-faults", "starved"]) {
         holds(name, 1..6);
     }
 }
@@ -181,8 +181,8 @@ fn a_hundred_leaders_in_a_row_are_replaced_within_a_second_each() {
 
 #[test]
 fn what_is_broken_on_purpose_is_noticed() {
-    // The mutants that are caught at once; `cargo xtask sim --mutants` has all.
-    for (mutant, scenario) in [
+    // Some that are caught at once; `cargo xtask sim --mutants` has all.
+    for (mutant, scenario) in selected([
         (Mutant::SkippedFsync, "crashes"),
         (Mutant::ForgottenReplies, "crashes"),
         (Mutant::UnchargedGuess, "logins"),
@@ -192,7 +192,7 @@ fn what_is_broken_on_purpose_is_noticed() {
         (Mutant::NoFence, "recovery"),
         (Mutant::NoNotes, "copies"),
         (Mutant::NoAddress, "copies"),
-    ] {
+    ]) {
         assert!(mutant::noticed(Some(mutant), scenario, 1, 5).is_some(), "{mutant:?}");
     }
 }

@@ -11,7 +11,8 @@ use crate::{
 const ENGINE_IN_MANUAL: &str = "/usr/lib/x86_64-linux-gnu/engines-3/pkcs11.so";
 
 /// Makes three tests of a function that takes a [`Token`]: on three HSMs, and on a local HSM of each personality. All have
-/// the label `hsm1`. The third is a long form, because the first has its personality and the second its link.
+/// the label `hsm1`. The first is an extended test. The third is a long form, because the first has its personality and
+/// the second its link.
 #[macro_export]
 macro_rules! on_every_token {
     ($($(#[$attribute:meta])* $test:ident),+ $(,)?) => {$(
@@ -19,6 +20,9 @@ macro_rules! on_every_token {
             #[test]
             $(#[$attribute])*
             fn on_a_cluster() {
+                if !$crate::extended() {
+                    return $crate::skip("an extended test: cargo xtask test --extended");
+                }
                 super::$test(&$crate::Region::cluster("three", 3));
             }
 

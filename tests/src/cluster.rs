@@ -25,10 +25,22 @@ impl Region {
         })
     }
 
-    /// The warnings of `status`, as one text.
+    /// The messages of the problems of this kind in `status`, a line each.
+    ///
+    /// # Panics
+    /// If `status` has no list of problems.
     #[must_use]
-    pub fn warnings(&self) -> String {
-        self.status()["warnings"].to_string()
+    pub fn problems(&self, kind: &str) -> String {
+        let status = self.status();
+        let problems = status["problems"].as_array().expect("a list of problems");
+        let messages = problems.iter().filter(|it| it["kind"] == kind).map(|it| &it["message"]);
+        messages.map(|message| format!("{message}\n")).collect()
+    }
+
+    /// Whether `status` has a problem of this kind.
+    #[must_use]
+    pub fn has_problem(&self, kind: &str) -> bool {
+        !self.problems(kind).is_empty()
     }
 
     /// `pkcs11-tool`, about to make an AES key with this label.
@@ -186,12 +198,14 @@ impl Region {
     pub fn wait_until(&self, what: &str, mut is_so: impl FnMut(&[Value]) -> bool) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
+            let begin = Instant::now();
             let hsms = self.hsms();
             if is_so(&hsms) {
                 return;
             }
             assert!(Instant::now() < deadline, "not so: {what}: {hsms:#?}");
-            std::thread::sleep(Duration::from_millis(20));
+            // `status` must not take the processor from the HSMs.
+            std::thread::sleep((4 * begin.elapsed()).min(Duration::from_secs(1)));
         }
     }
 

@@ -15,6 +15,7 @@ mod cpu_quota;
 mod debian;
 mod java;
 mod load;
+mod messages;
 mod module;
 mod mounts;
 mod network;
@@ -41,6 +42,7 @@ pub use cpu_quota::CpuQuota;
 pub use debian::{debian_file, pkcs11_engine};
 pub use java::{Java, jars};
 pub use load::{Load, Report, StopAtEnd, logged_in};
+pub use messages::message;
 pub use module::{Called, Failed, Module, attribute, bytes, plain};
 pub use mounts::{MountNamespace, SmallDisk};
 pub use network::Network;
@@ -53,7 +55,8 @@ pub use scratch::Scratch;
 pub use servers::{servers_python, servers_script};
 pub use site::Site;
 pub use suites::{
-    GoSuite, PythonSuite, conda, moto_server, newer_python_with, node_with, python_with, skipped,
+    GoSuite, PythonSuite, conda, moto_server, newer_python_with, node_with, python_with,
+    shared_pip, skipped,
 };
 pub use tls::{TlsServer, free_port};
 pub use token::{LocalToken, SO_PIN, USER_PIN};
@@ -62,6 +65,12 @@ pub use wallets::{CKM_STRONGROOM_SCHNORR, HARDENED, SECP256K1};
 /// Reports that the running test can't run here. Return from it afterwards: `cargo xtask test` counts it as skipped.
 pub fn skip(reason: &str) {
     println!("SKIPPED: {reason}");
+}
+
+/// Whether the extended tests run, as they do everywhere but in the gate.
+#[must_use]
+pub fn extended() -> bool {
+    std::env::var("STRONGROOM_EXTENDED").map_or(true, |v| v == "1")
 }
 
 /// Whether the long forms of the tests were asked for (`cargo xtask test --full`).

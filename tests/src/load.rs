@@ -63,7 +63,10 @@ impl Report {
 
 /// How long each thread rests between its rounds by default: tests run beside one another, and a machine that all of
 /// them saturate shows less. The long forms don't rest.
-const REST: Duration = Duration::from_millis(10);
+const REST: Duration = Duration::from_millis(25);
+
+/// How often a session key signs in the long forms and the benchmarks.
+const SESSION_KEY_USES: u64 = 200;
 
 /// A load on one module, which this process has initialised and logged in.
 pub struct Load<'a> {
@@ -86,7 +89,7 @@ impl<'a> Load<'a> {
         Self {
             module,
             rest: if full() { Duration::ZERO } else { REST },
-            session_key_uses: 200,
+            session_key_uses: if full() { SESSION_KEY_USES } else { SESSION_KEY_USES / 5 },
             stop: AtomicBool::new(false),
             rounds: std::array::from_fn(|_| AtomicU64::new(0)),
             told: Mutex::default(),
@@ -94,21 +97,11 @@ impl<'a> Load<'a> {
         }
     }
 
-    /// Makes each thread rest this long between rounds. On a machine with spare capacity, a slow call can't be blamed
-    /// on load.
+    /// For benchmarks: long rounds, with this rest between them. On a machine with spare capacity, a slow call can't be
+    /// blamed on load.
     #[must_use]
-    pub fn resting(mut self, rest: Duration) -> Self {
-        self.rest = rest;
-        self
-    }
-
-    /// Shortens the wait after each disturbance, for tests that have many. The long forms keep the full wait.
-    #[must_use]
-    pub fn with_short_rounds(mut self) -> Self {
-        if !full() {
-            self.session_key_uses = 40;
-        }
-        self
+    pub fn resting(self, rest: Duration) -> Self {
+        Self { rest, session_key_uses: SESSION_KEY_USES, ..self }
     }
 
     /// Runs the load while `disturb` does its worst, then compares the acknowledged changes with the cluster's keys.

@@ -47,8 +47,11 @@ pub fn program(name: &str) -> Program {
     }
     command.env("XDG_CONFIG_HOME", "/nonexistent").env("LC_ALL", "C");
     command.env("XDG_STATE_HOME", release().with_file_name("test-state"));
-    // Package managers keep their caches in `target`, not in the person's home.
-    for variable in ["MAMBA_ROOT_PREFIX", "PIP_CACHE_DIR", "npm_config_cache"] {
+    // Package managers and Python keep their caches in `target`, not in the person's home or beside the sources.
+    command.env_remove("PYTHONDONTWRITEBYTECODE");
+    for variable in
+        ["MAMBA_ROOT_PREFIX", "PIP_CACHE_DIR", "PYTHONPYCACHEPREFIX", "npm_config_cache"]
+    {
         command.env(variable, package_manager_cache(&variable.to_lowercase()));
     }
     // Its set-up costs four password hashes, so only the tests that need the gateway remove this.
@@ -70,7 +73,7 @@ pub fn program_at(path: &Path) -> Program {
 /// # Panics
 /// If one fails, is skipped or does not exist.
 pub fn run_tests_under(wrapper: Program, tests: &[&str]) {
-    let script = r#"for test in "$@"; do "$0" --exact --show-output "$test" || exit; done"#;
+    let script = r#"for test in "$@"; do "$0" --exact --include-ignored --show-output "$test" || exit; done"#;
     let this = std::env::current_exe().expect("this program");
     let output = wrapper.args(["sh", "-c", script]).arg(this).args(tests).text();
     let passed = output.matches("test result: ok. 1 passed").count();

@@ -22,5 +22,4 @@ pub fn servers_script(name: &str, scratch: &Scratch) -> Program {
         .env("NETWORK", network)
         .env("RELEASED", tests.join("released"))
         .env("AWS_EC2_METADATA_DISABLED", "true")
-        .env("PYTHONDONTWRITEBYTECODE", "1")
 }

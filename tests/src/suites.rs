@@ -3,7 +3,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::{Program, alone_in, kept, program};
+use crate::{Program, alone_in, kept, program, program_at};
+
+/// Every user can reach it, and it is built with optimisations that a Python from pyenv lacks.
+const SYSTEM_PYTHON: &str = "/usr/bin/python3";
 
 /// The names in a list of `tests/suites`; a line that begins with `#` is a reason.
 ///
@@ -23,8 +26,37 @@ pub fn skipped(list: &str) -> Vec<String> {
 /// If the download from PyPI fails.
 #[must_use]
 pub fn python_with(folder: &Path, packages: &[&str]) -> PathBuf {
-    let base = std::env::var("STRONGROOM_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    environment_with(folder, packages, || program(&base))
+    environment_with(folder, packages, base_python)
+}
+
+/// The system's Python if it is new enough, else the one on the `PATH`.
+fn base_python() -> Program {
+    let check = ["-c", "import sys, venv; assert sys.version_info >= (3, 11)"];
+    let ran = program(SYSTEM_PYTHON).args(check).into_command().output();
+    program(if ran.is_ok_and(|it| it.status.success()) { SYSTEM_PYTHON } else { "python3" })
+}
+
+/// The one copy of pip that all environments share: it takes longer to install than most packages. Give it `--python`.
+///
+/// # Panics
+/// If Python has no `venv`.
+#[must_use]
+pub fn shared_pip() -> PathBuf {
+    let folder = kept("pip");
+    let _alone = alone_in(&folder);
+    let ready = folder.join("ready");
+    if !ready.exists() || !folder.join("bin/python").exists() {
+        // Debian's own Python lacks pip unless python3-venv is installed.
+        let has_pip = base_python().args(["-c", "import ensurepip"]).output().status.success();
+        let python = if has_pip { base_python() } else { program("python3") };
+        python.args(["-m", "venv", "--clear"]).arg(&folder).ok();
+        std::fs::write(ready, "").expect("a mark");
+    }
+    folder.join("bin/pip")
+}
+
+fn pip(python: &Path) -> Program {
+    program_at(&shared_pip()).args(["-q", "--disable-pip-version-check", "--python"]).arg(python)
 }
 
 /// The same with Python 3.12 or newer: the system's, or else conda-forge's.
@@ -50,15 +82,15 @@ fn environment_with(folder: &Path, packages: &[&str], base: impl FnOnce() -> Pro
     let ready = folder.join("venv/ready");
     // The link leads nowhere if another user has made it with a Python of their own.
     if !ready.exists() || !python.exists() {
-        base().args(["-m", "venv", "--clear"]).arg(folder.join("venv")).ok();
+        base().args(["-m", "venv", "--clear", "--without-pip"]).arg(folder.join("venv")).ok();
     }
     // A test may need more packages than the first user of the folder did.
     let mut there = std::fs::read_to_string(&ready).unwrap_or_default();
     let missing: Vec<&&str> =
         packages.iter().filter(|package| !there.lines().any(|line| line == **package)).collect();
     if !missing.is_empty() {
-        let pip = program(python.to_str().expect("a path")).args(["-m", "pip", "-q", "install"]);
-        pip.args(&missing).ok();
+        // Python compiles the few modules that the tests import.
+        pip(&python).args(["install", "--no-compile"]).args(&missing).ok();
         for package in missing {
             there = there + package + "\n";
         }
@@ -167,8 +199,8 @@ impl PythonSuite {
             python_with(&folder, &[&[package.as_str()], tools.as_slice(), needed].concat());
         let alone = alone_in(&folder);
         if !folder.join(tests).exists() {
-            program(python.to_str().expect("a path"))
-                .args(["-m", "pip", "-q", "download", "--no-deps", "--no-binary", name])
+            pip(&python)
+                .args(["download", "--no-deps", "--no-binary", name])
                 .args([&package, "-d"])
                 .arg(&folder)
                 .ok();

@@ -6,10 +6,12 @@ use std::io::IsTerminal as _;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use crate::java;
-use crate::run::{Result, answers, cargo, member, messages, release, root, run, stdout_of};
+use crate::progress::Progress;
+use crate::run::{
+    Result, answers, cargo, is_verbose, member, messages, release, root, run, stdout_of,
+};
+use crate::{debian, java};
 
 /// The binary's other names.
 pub(crate) const LINKS: [&str; 9] = [
@@ -37,15 +39,15 @@ pub(crate) const PROVIDER: &str = "cloudhsm.so";
 pub(crate) const CRATES: [&str; 5] =
     ["strongroom", "strongroom-ossl", "strongroom-pkcs11", "strongroom-softhsm2", "strongroom-jce"];
 
-/// How often a build without a terminal reports progress.
-const NEWS_EVERY: Duration = Duration::from_secs(20);
-
-/// `cargo xtask build [--fips]`.
+/// `cargo xtask build [--fips | --windows]`.
 pub(crate) fn build(arguments: &[String]) -> Result {
     match arguments {
         [] => all(),
         [option] if option == "--fips" => fips(),
-        _ => Err(format!("build takes --fips, and not {}", arguments.join(" "))),
+        [option] if option == "--windows" => {
+            debian::require(debian::FOR_WINDOWS).and_then(|()| windows())
+        }
+        _ => Err(format!("build takes --fips or --windows, and not {}", arguments.join(" "))),
     }
 }
 
@@ -119,25 +121,18 @@ pub(crate) fn link(target: &str, path: &Path) -> Result {
     replace().map_err(|e| format!("{}: {e}", path.display()))
 }
 
-/// Builds the workspace's default members: the shipped product. On a terminal cargo shows the progress; elsewhere this
-/// prints an occasional line.
+/// Builds the workspace's default members: the shipped product. On a terminal cargo shows the progress.
 fn product() -> Result {
     let mut build = cargo(&["build", "--release"]);
-    if std::io::stderr().is_terminal() {
+    if is_verbose() && std::io::stderr().is_terminal() {
         return run(&mut build);
     }
-    let packages = packages()?;
-    let begin = Instant::now();
-    eprintln!("{} packages, minutes the first time", packages.len());
-    let mut built = HashSet::new();
-    let mut told = begin;
+    let packages = packages()?.len();
+    eprintln!("Building {packages} packages, which takes minutes the first time.");
+    let (mut built, mut progress) = (HashSet::new(), Progress::begin());
     messages(build.arg("--quiet"), |message| {
         built.extend(member(message, "package_id").map(str::to_owned));
-        if told.elapsed() > NEWS_EVERY {
-            told = Instant::now();
-            let seconds = begin.elapsed().as_secs();
-            eprintln!("  {} of {} packages after {seconds} s", built.len(), packages.len());
-        }
+        progress.update(format_args!("{} of {packages} packages", built.len()));
     })
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::run::{Result, answers, cargo, root, run, tools};
+use crate::run::{Result, answers, at, cargo, root, run, tools};
 
 const VERSION: &str = "0.19.0";
 
@@ -15,12 +15,23 @@ pub(crate) fn install_checker() -> Result {
     eprintln!("Installing cargo-deny {VERSION} into {}.", prefix().display());
     // conda-forge's build takes seconds; compiling takes minutes.
     if answers("micromamba", &["--version"]) {
-        return run(Command::new("micromamba")
-            .args(["create", "-qy", "-c", "conda-forge", &format!("cargo-deny={VERSION}"), "-p"])
-            .arg(prefix())
-            .env("MAMBA_ROOT_PREFIX", tools().join("mamba")));
+        return from_conda("cargo-deny", VERSION).map(drop);
     }
     run(cargo(&["install", "--locked", &format!("cargo-deny@{VERSION}"), "--root"]).arg(prefix()))
+}
+
+/// Installs a package of conda-forge's into `target`, unless it is there, and returns its prefix.
+pub(crate) fn from_conda(package: &str, version: &str) -> Result<PathBuf> {
+    let prefix = tools().join(format!("{package}-{version}"));
+    let marker = prefix.join("installed");
+    if !marker.exists() {
+        run(Command::new("micromamba")
+            .args(["create", "-qy", "-c", "conda-forge", &format!("{package}={version}"), "-p"])
+            .arg(&prefix)
+            .env("MAMBA_ROOT_PREFIX", tools().join("mamba")))?;
+        std::fs::write(&marker, "").map_err(at(&marker))?;
+    }
+    Ok(prefix)
 }
 
 /// Runs the checks. Advisories need a database from the network, so they are checked only if `STRONGROOM_ADVISORIES` is

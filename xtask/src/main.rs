@@ -1,6 +1,6 @@
 //! The project's own commands, as `cargo xtask COMMAND`.
 //!
-//! It has no dependencies, so that it builds in a second on a fresh machine, and it holds no logic of
+//! Its only dependency is rustix, so that it builds in seconds on a fresh machine, and it holds no logic of
 //! the product: it builds, calls, and says what it calls.
 
 #![forbid(unsafe_code)]
@@ -13,10 +13,13 @@ mod docs;
 mod java;
 mod map;
 mod operator;
+mod progress;
+mod release_check;
 mod run;
 mod scripts;
 mod sim;
 mod suites;
+mod supervisor;
 mod test;
 mod tidy;
 mod verify;
@@ -30,11 +33,19 @@ cargo xtask COMMAND
   build              build all that users take: the binary, the client libraries, the links beside them, and
                      with a JDK the Java provider
   build --fips       the same on the validated module of AWS-LC, in target/fips/release; needs Go and CMake
-  test [--system] [--full] [F]
-                     build, verify and run all tests that need no root; fetches their tools into target/.
-                     --system, as root on a throw-away machine, installs Debian packages, adds the other
-                     tests, and runs the first kind as an ordinary user; --full adds the long forms; F builds
-                     and runs only tests whose name contains it, or a crate's (`test engine`), without verify
+  build --windows    the key storage provider for Windows, in target/windows
+  test [--extended] [--system] [--full] [--verify] [--verbose] [F]
+                     the gate: build and run the tests of every promise and every front, without root; fetches
+                     their tools into target/. --extended adds all other short tests that need no root. --system,
+                     as root on a throw-away machine, installs Debian packages, adds the tests that need them,
+                     and runs all others as an ordinary user. --full adds the long forms, and --verify the
+                     linters. --verbose shows each command and test. F builds and runs only tests whose name
+                     contains it, or a crate's (`test engine`)
+  release-check [--minutes N] [--since COMMIT] [--list] [--verbose] [NAME…]
+                     all checks beyond the gate, the stalest first, with the results in docs/release-check.md.
+                     As root it installs Debian packages: use a throw-away machine. --minutes ends the run
+                     after N minutes; NAME runs the items whose name contains it, stale or not; --since accepts
+                     results from that commit on; --list shows what is stale, failed or can't run here
   dist [--image] [--lambda] [--windows]
                      build, then pack: a Debian package and a tar archive, in target/dist; --image adds a
                      container image, --lambda a layer for AWS Lambda, --windows the key storage provider
@@ -43,6 +54,8 @@ cargo xtask COMMAND
                      target/dist-all; fetches its compilers into target/ with micromamba
   reproduce [--all]  build and pack the last commit in two new folders, and compare the bytes
   verify             format, lints, dependencies, docs, tidiness; writes nothing outside target/
+  verify --oldest-rust
+                     check all code with the oldest supported Rust, which micromamba fetches into target/
   fix                fix the findings of verify that a tool can fix
   bench [NAME]       ratios against the raw library and peers of the same run; writes JSON
   bench --against VERSION [--rounds N] [NAME]
@@ -68,20 +81,23 @@ fn main() -> ExitCode {
         None => ("help", &[][..]),
     };
     let asks_for_help = rest.iter().any(|argument| argument == "--help" || argument == "-h");
-    // `strongroom up` has a help text of its own.
-    let command = if asks_for_help && command != "up" { "help" } else { command };
+    // `strongroom up` has a help text of its own, and a supervised command may have one.
+    let passes_it_on = ["up", supervisor::COMMAND].contains(&command);
+    let command = if asks_for_help && !passes_it_on { "help" } else { command };
     let result = match command {
         "up" => suites::up(rest),
         "build" => build::build(rest),
         "reproduce" => dist::reproduce::reproduce(rest),
         "dist" => dist::dist(rest),
         "test" => test::test(rest),
-        "verify" => verify::verify(),
+        "release-check" => release_check::release_check(rest),
+        "verify" => verify::verify(rest),
         "fix" => verify::fix(),
         "bench" => suites::bench(rest),
         "fuzz" => suites::fuzz(rest),
         "operator" => operator::operator(rest),
         "sim" => sim::sim(rest),
+        supervisor::COMMAND => supervisor::supervise(rest),
         "help" | "--help" | "-h" => {
             print!("{HELP}");
             Ok(())

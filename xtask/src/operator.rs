@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
+use crate::release_check::{LAST_RELEASE, released_programs};
 use crate::run::{Result, at, root, run, tools};
 use crate::{build, scripts};
 
 const PACKAGES: [&str; 3] = ["PyKCS11==1.5.20", "boto3==1.43.11", "pykmip==0.11.0"];
-const RELEASE: &str = "0.3.0";
 
 /// Passes its arguments on to `run.py`. With `--programs` it builds nothing.
 pub(crate) fn operator(arguments: &[String]) -> Result {
@@ -15,14 +15,15 @@ pub(crate) fn operator(arguments: &[String]) -> Result {
     }
     let mut script = Command::new(scripts::from_pypi("operator", "python", &PACKAGES)?);
     script.arg(root().join("tests/clients/operator/run.py"));
-    let archive = root().join("../shared/released").join(RELEASE).join("bin.tar.xz");
-    if archive.exists() && cfg!(target_arch = "x86_64") {
-        let folder = tools().join(format!("strongroom-{RELEASE}"));
+    if let Some(archive) = released_programs() {
+        let folder = tools().join(format!("strongroom-{LAST_RELEASE}"));
         std::fs::create_dir_all(&folder).map_err(at(&folder))?;
         run(Command::new("tar").arg("-C").arg(&folder).arg("-xJf").arg(archive))?;
         script.arg("--released").arg(folder.join("bin"));
     } else {
-        eprintln!("No server runs {RELEASE}, unless --released names a folder with its programs.");
+        eprintln!(
+            "No server runs {LAST_RELEASE}, unless --released names a folder with its programs."
+        );
     }
     run(script.args(arguments))
 }

@@ -1,12 +1,24 @@
-//! Runs other programs, and prints each command and its duration.
+//! Runs other programs, and prints each command and its duration, unless only failures are wanted.
 
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
+
+static IS_VERBOSE: AtomicBool = AtomicBool::new(true);
 
 /// A result whose error is a message for the user.
 pub(crate) type Result<T = ()> = std::result::Result<T, String>;
+
+/// Without `is_verbose`, a command and its output are shown only if it fails.
+pub(crate) fn set_verbose(is_verbose: bool) {
+    IS_VERBOSE.store(is_verbose, Ordering::Relaxed);
+}
+
+pub(crate) fn is_verbose() -> bool {
+    IS_VERBOSE.load(Ordering::Relaxed)
+}
 
 /// The repository's root.
 pub(crate) fn root() -> PathBuf {
@@ -17,6 +29,11 @@ pub(crate) fn root() -> PathBuf {
 /// The product's output folder: `target/release`.
 pub(crate) fn release() -> PathBuf {
     root().join("target/release")
+}
+
+/// The number of cores that this process may use.
+pub(crate) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
 /// The folder of the tools that are fetched on first use.
@@ -54,29 +71,57 @@ pub(crate) fn background_cargo(arguments: &[&str]) -> Command {
 
 /// Runs a command to its end and fails if it does.
 pub(crate) fn run(command: &mut Command) -> Result {
-    let shown = shown(command);
-    eprintln!("+ {shown}");
-    let begin = Instant::now();
-    let status = command.status().map_err(|e| format!("{shown}: {e}"))?;
-    eprintln!("  {:.1} s", begin.elapsed().as_secs_f64());
-    if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
+    if is_verbose() {
+        return announced(command, |command| command.status());
+    }
+    let mut output = Vec::new();
+    let result = announced(command, |command| {
+        let (mut reader, writer) = std::io::pipe()?;
+        let child = command.stdout(writer.try_clone()?).stderr(writer).spawn();
+        // The command holds the pipe open until it is given other streams.
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        reader.read_to_end(&mut output)?;
+        child?.wait()
+    });
+    result.inspect_err(|_| eprint!("{}", String::from_utf8_lossy(&output)))
 }
 
 /// Runs a cargo command that builds, as [`run`] does, and passes on each JSON message, of which [`member`] reads a
-/// part.
+/// part. The compiler's warnings are always shown.
 pub(crate) fn messages(command: &mut Command, mut each: impl FnMut(&str)) -> Result {
-    let shown = shown(command);
-    eprintln!("+ {shown}");
-    let begin = Instant::now();
-    let failed = |e: std::io::Error| format!("{shown}: {e}");
-    let command = command.args(["--message-format", "json-render-diagnostics"]);
-    let mut child = command.stdout(Stdio::piped()).spawn().map_err(failed)?;
-    for message in child.stdout.take().into_iter().flat_map(|out| BufReader::new(out).lines()) {
-        each(&message.map_err(failed)?);
+    if !is_verbose() {
+        command.env("CARGO_TERM_QUIET", "true");
     }
-    let status = child.wait().map_err(failed)?;
-    eprintln!("  {:.1} s", begin.elapsed().as_secs_f64());
+    announced(command, |command| {
+        let command = command.args(["--message-format", "json-render-diagnostics"]);
+        let mut child = command.stdout(Stdio::piped()).spawn()?;
+        for message in child.stdout.take().into_iter().flat_map(|out| BufReader::new(out).lines()) {
+            each(&message?);
+        }
+        child.wait()
+    })
+}
+
+/// Has `execute` run the command, between a line that shows it and one with its duration.
+fn announced(
+    command: &mut Command,
+    execute: impl FnOnce(&mut Command) -> std::io::Result<ExitStatus>,
+) -> Result {
+    let shown = shown(command);
+    if is_verbose() {
+        eprintln!("+ {shown}");
+    }
+    let begin = Instant::now();
+    let status = execute(command).map_err(|e| format!("{shown}: {e}"))?;
+    if is_verbose() {
+        eprintln!("  {:.1} s", begin.elapsed().as_secs_f64());
+    }
     if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
+}
+
+/// The end of a failed command's log: about a screen.
+pub(crate) fn last_lines(log: &str) -> &str {
+    log.rmatch_indices('\n').nth(40).map_or(log, |(at, _)| &log[at + 1..])
 }
 
 /// A string member of a cargo message.

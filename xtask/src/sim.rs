@@ -2,7 +2,7 @@
 
 use std::process::{Child, Command};
 
-use crate::run::{Result, cargo, release, root, run};
+use crate::run::{Result, cargo, cores, release, root, run};
 
 /// `[--seeds N] [--from S] [--scenario NAME] [--mutants]`; the last breaks each thing on purpose and
 /// sees that it is noticed.
@@ -31,7 +31,7 @@ pub(crate) fn sim(arguments: &[String]) -> Result {
     }
     let seeds = rest.iter().position(|word| *word == "--seeds").and_then(|at| rest.get(at + 1));
     let many: u64 = seeds.and_then(|seeds| seeds.parse().ok()).unwrap_or(1);
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get) as u64;
+    let cores = cores() as u64;
     let processes = cores.min(many).max(1);
     let mut children: Vec<Child> = Vec::new();
     for process in 0..processes {

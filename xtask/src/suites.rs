@@ -96,6 +96,7 @@ pub(crate) fn fuzz(arguments: &[String]) -> Result {
     let triple = host_triple()?;
     // With --target the flags hold for the fuzz program alone, not for build scripts.
     run(cargo(&["build", "--release", "-p", "strongroom-fuzz", "--features", "libfuzzer"])
+        .arg("--config=profile.release.package.strongroom-fuzz.opt-level=3")
         .args(["--bin", "strongroom-libfuzzer", "--target", &triple, "--target-dir"])
         .arg(&folder)
         .env("RUSTFLAGS", COVERAGE))?;

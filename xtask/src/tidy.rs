@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::run::{Result, root};
+use crate::test::declared::{self, DeclaredTest};
 use crate::{docs, map};
 
 /// Source files longer than this are split by idea.
@@ -19,7 +20,7 @@ const PROMISES: &[(&str, &str)] =
 const IGNORE: &str = concat!("#[ign", "ore");
 
 /// The ways to run such a test. Its reason must end in one of them.
-const IGNORE_OPTIONS: [&str; 3] = ["--full", "--system", "--full --system"];
+const IGNORE_OPTIONS: [&str; 4] = ["--extended", "--full", "--system", "--full --system"];
 
 /// Crates at a C border, the only ones that may hold unsafe code.
 const MAY_BE_UNSAFE: &[&str] = &[
@@ -67,7 +68,23 @@ pub(crate) fn check() -> Result {
     findings.extend(docs::check(&pages, |path| root().join(path).exists()));
     findings
         .extend(map::check(pages.get("ARCHITECTURE.md").map_or("", String::as_str), &manifests));
+    let assurance = pages.get("docs/assurance.md").map_or("", String::as_str);
+    findings.extend(check_promises(assurance, declared::system_tests()?.values().flatten()));
     if findings.is_empty() { Ok(()) } else { Err(format!("tidy:\n  {}", findings.join("\n  "))) }
+}
+
+/// The tests that the page names for the promises must be in the gate.
+fn check_promises<'a>(page: &str, tests: impl Iterator<Item = &'a DeclaredTest>) -> Vec<String> {
+    let in_gate: Vec<_> =
+        tests.filter(|it| it.reason.is_empty()).filter_map(|it| it.name.as_deref()).collect();
+    let Some(table) = page.split("<!-- promises: ").nth(1) else {
+        return vec!["docs/assurance.md: the table of promises is gone".to_owned()];
+    };
+    let named = table.split('`').skip(1).step_by(2).filter(|code| code.contains("::"));
+    let missing = named.filter(|test| !in_gate.contains(test));
+    missing
+        .map(|test| format!("docs/assurance.md: {test} covers a promise, but is not in the gate"))
+        .collect()
 }
 
 fn check_text(name: &str, text: &str, findings: &mut Vec<String>) {

@@ -8,8 +8,13 @@ use crate::{dependencies, scripts, tidy};
 
 const CLIPPY: &[&str] = &["clippy", "--release", "--workspace", "--all-targets"];
 
-/// Format, lints, dependencies, docs, tidiness.
-pub(crate) fn verify() -> Result {
+/// Format, lints, dependencies, docs, tidiness; or with `--oldest-rust`, that check alone.
+pub(crate) fn verify(arguments: &[String]) -> Result {
+    match arguments {
+        [] => {}
+        [option] if option == "--oldest-rust" => return check_with_oldest_rust(),
+        _ => return Err(format!("verify takes --oldest-rust, and not {}", arguments.join(" "))),
+    }
     let skipped = check_sources()?;
     check_with_compiler(cargo)?;
     print_skipped(skipped);
@@ -35,6 +40,18 @@ pub(crate) fn check_with_compiler(cargo: fn(&[&str]) -> Command) -> Result {
         .envs(clippy.exists().then_some(("RUSTC_WORKSPACE_WRAPPER", clippy)))
         .env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__")
         .env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"))
+}
+
+/// Has the oldest supported compiler, from conda-forge, check all code.
+fn check_with_oldest_rust() -> Result {
+    let prefix = dependencies::from_conda("rust", env!("CARGO_PKG_RUST_VERSION"))?;
+    run(Command::new(prefix.join("bin/cargo"))
+        .args(["check", "--locked", "--workspace", "--all-targets"])
+        .args(["--target-dir", "target/oldest-rust"])
+        .env("RUSTC", prefix.join("bin/rustc"))
+        // `cargo xtask` has put its own compiler's libraries there.
+        .env_remove("LD_LIBRARY_PATH")
+        .current_dir(root()))
 }
 
 /// Prints the result of [`check_sources`].

@@ -1,7 +1,7 @@
 //! The ordinary test run's share of fuzzing: the corpus as it is, and mutations of it.
 //!
-//! The budget is 20 s for all targets on two cores, in release; each has its number of cases in the
-//! list of targets. The mutations are the same in every run.
+//! Each target has its number of cases in the list of targets. The long form runs them all, and the gate
+//! the first quarter. The mutations are the same in every run.
 
 use std::time::Instant;
 
@@ -30,7 +30,8 @@ fn replay(target: &Target) {
     assert!(accepted > 0, "{} looks at nothing but refusals", target.name);
     let bytes: Vec<&[u8]> = seeds.iter().map(Vec::as_slice).collect();
     let mut mutator = Mutator::new(SEED);
-    for case in 0..target.cases {
+    let is_full = std::env::var("STRONGROOM_FULL").is_ok_and(|value| value == "1");
+    for case in 0..if is_full { target.cases } else { target.cases.div_ceil(4) } {
         println!("{} case {case}", target.name);
         (target.run)(&mutator.case(&bytes));
     }

@@ -4,6 +4,7 @@ import itertools
 import re
 
 from browser import *
+import messages
 
 SIGN = "crypto sign ecdsa --key-filter attr.label=load --hash-function sha256 --data aGVsbG8="
 
@@ -85,7 +86,7 @@ def watch_failures(page):
     killed = time.monotonic()
     until("the death", lambda: "Down" in page.locator(f"#{leader}").text_content())
     print(f"the page showed the killed HSM after {time.monotonic() - killed:.2f} s")
-    see(page, "Changes stop if one more HSM fails")
+    see(page, messages.ONE_MORE_FAILURE)
     review(page, "failure")
     frozen, process = processes.popitem()
     os.kill(process, signal.SIGSTOP)

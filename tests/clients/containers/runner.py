@@ -42,7 +42,7 @@ def isolate():
     """Starts the script again in namespaces of its own, with a bridge. Its /etc/hosts is the containers'."""
     if os.getpid() != 1:
         namespaces = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-        os.execvp("unshare", ["unshare", *namespaces, sys.executable, "-B", *sys.argv])
+        os.execvp("unshare", ["unshare", *namespaces, sys.executable, *sys.argv])
     sh(f"""ip link set lo up; ip link add containers type bridge; ip address add {GATEWAY}/16 dev containers
            ip link set containers address 02:00:00:00:00:01 up; mount -t tmpfs -o mode=755 tmpfs /run""")
     set_names({})

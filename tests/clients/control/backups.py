@@ -4,6 +4,7 @@ control planes that end at every step of that."""
 import sys
 
 from region import *
+import messages
 
 FLEET = os.path.join(DIR, "fleet")
 write_region_file(backups={"fleet": FLEET})
@@ -78,7 +79,7 @@ try:
 
     # An operator tries the newest one out.
     told = strongroom("backup", "drill", "--dir", os.path.join(CLUSTERS, old))
-    assert "The backup is good" in told, told
+    assert messages.BACKUP_IS_GOOD in told, told
     control.stop()
 finally:
     control.kill()

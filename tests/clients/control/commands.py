@@ -1,6 +1,7 @@
 """The operator's commands work on the folder of `strongroom control` as on that of `up`, and agree with the API."""
 
 from region import *
+import messages
 
 SERVICE, UP = os.path.join(DIR, "region"), os.path.join(DIR, "up")
 
@@ -41,7 +42,7 @@ def service():
     make_key("one")
     backup = strongroom("backup", "create", "--dir", SERVICE).strip()
     assert backup in [found["BackupId"] for found in until_backups(api, cluster, 1)]
-    assert "The backup is good" in strongroom("backup", "drill", backup, "--dir", SERVICE)
+    assert messages.BACKUP_IS_GOOD in strongroom("backup", "drill", backup, "--dir", SERVICE)
     for _ in range(2):
         api.create_hsm(ClusterId=cluster, AvailabilityZone=ZONES[2])
     until_hsms(api, cluster, 3)
@@ -124,7 +125,7 @@ def up():
 
     # The next start brings all four back, and its end takes them along.
     foreground = subprocess.Popen([STRONGROOM, "up", "--foreground", "--dir", UP], stdout=subprocess.PIPE, text=True)
-    assert any("Ready after" in line for line in foreground.stdout)
+    assert any(messages.READY in line for line in foreground.stdout)
     until_hsms(api, made, 1)
     assert len(hsm_processes()) == 4
     foreground.terminate()

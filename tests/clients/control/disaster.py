@@ -5,6 +5,7 @@ import shutil
 import threading
 
 import forms
+import time
 from region import *
 
 COUNT = int(os.environ["KEYS"])

@@ -7,9 +7,10 @@ export STRONGROOM_CONFIG=$PWD/client.json
 cloudhsm() { "$AWS" cloudhsmv2 "$@" --output text; }
 describe() { cloudhsm describe-clusters --filters "clusterIds=$CLUSTER" --query "Clusters[0].$1"; }
 await() { # what to ask, what to get
-    for _ in $(seq 600); do
+    for _ in $(seq 120); do
+        # First, because each start of the CLI costs more than the wait.
+        sleep 1
         [ "$(describe "$1")" != "$2" ] || return 0
-        sleep 0.1
     done
     echo "no $2 in $(describe "$1")" >&2
     return 1

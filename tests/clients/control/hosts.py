@@ -13,6 +13,7 @@ os.environ["SUBNETS"] = "10.0.1.0/24,10.0.2.0/24,10.0.3.0/24"
 from machines import *
 from monitoring import check_real_metrics, metric
 from region import *
+import messages
 
 def sign():
     """A signature by the key `signer`, through whatever HSM answers."""
@@ -79,7 +80,7 @@ try:
             assert "backup key" in str(error), error
     assert not is_placed(ZONES[2])
     shutil.rmtree(three.fleet)
-    assert "has received the backup key" in three.enrol()
+    assert messages.BACKUP_KEY_RECEIVED in three.enrol()
     for zone in ZONES[1:]:
         until("a place", lambda: is_placed(zone))
     hsms = until_hsms(api, made, 3)
@@ -91,7 +92,7 @@ try:
     until_backups(api, made, 1)
 
     # A backup that a host has made opens with the key on the control plane's machine.
-    assert "The backup is good" in strongroom("backup", "drill", "--dir", os.path.join(DIR, "region"))
+    assert messages.BACKUP_IS_GOOD in strongroom("backup", "drill", "--dir", os.path.join(DIR, "region"))
 
     # The metrics show that port 2225 is blocked, although all HSMs respond.
     until("healthy metrics", lambda: metric("is_leader", made) == [0, 0, 1] and min(metric("last_backup_timestamp_seconds", made)))
@@ -217,7 +218,7 @@ try:
     shutil.rmtree(three.dir)
     os.rename(snapshot, three.dir)
     three.start()
-    until("its refusal", lambda: "older copy" in describe(api, other)["Hsms"][0].get("StateMessage", ""))
+    until("its refusal", lambda: messages.OLDER_COPY in describe(api, other)["Hsms"][0].get("StateMessage", ""))
     strongroom("accept-loss", restored["HsmId"], "--dir", folder)
     until_hsms(api, other, 1)
 

@@ -5,6 +5,7 @@ To let days pass, this file and the control plane run with a clock that is ahead
 """
 
 import sys
+import time
 
 from region import *
 

@@ -70,9 +70,11 @@ try:
     assert third in refusal(api.delete_hsm, HsmId=first)
     left = attempt("leave", first)
     assert left.returncode == 1 and third in left.stderr, left
-    until("a successor", lambda: third not in attempt("status").stdout)
-    # By address, because the API may list the successor by now.
-    api.delete_hsm(ClusterId=cluster, EniIp=address)
+    until("the successor's failure", lambda: "its successor" in hsm(third).get("StateMessage", ""))
+    assert hsm(third)["State"] == "DEGRADED"
+    strongroom("backup", "create", cluster, "--dir", SERVICE)
+    assert hsm(third)["State"] == "DEGRADED"
+    api.delete_hsm(ClusterId=cluster, HsmId=third)
     api.delete_hsm(ClusterId=cluster, HsmId=second)
     until_hsms(api, cluster, 1)
     assert [it["hsm-id"] for it in json.loads(attempt("status", "--json").stdout)["clusters"][0]["hsms"]] == [first]

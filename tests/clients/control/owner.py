@@ -1,6 +1,7 @@
 """Under join policy owner, a new HSM waits until the owner enrols its host, and says so."""
 
 from region import *
+import messages
 
 path = write_region_file()
 region = json.load(open(path))
@@ -26,7 +27,7 @@ try:
     def says():
         hsm = next(hsm for hsm in describe(api, made)["Hsms"] if hsm["HsmId"] == second)
         assert hsm["State"] == "CREATE_IN_PROGRESS", hsm
-        return "enrol this host" in hsm.get("StateMessage", "")
+        return messages.ENROL_HOST in hsm.get("StateMessage", "")
     until("a word on what it waits for", says)
 
     # The owner enrols the host, as the manual says; its CA's key is not on the host.

@@ -10,6 +10,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 import forms
+import time
 from proxy import Proxy
 from region import *
 

@@ -16,6 +16,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 import bucket
+import time
 from region import *
 
 AWS = os.path.join(os.path.dirname(sys.executable), "aws")

@@ -10,11 +10,14 @@ import os
 import signal
 import sqlite3
 import subprocess
-import time
+import sys
 
 import boto3
 from botocore.config import Config
-from botocore.exceptions import ClientError
+from botocore.exceptions import ClientError  # noqa: F401
+
+sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from polling import poll  # noqa: E402
 
 STRONGROOM = os.environ["STRONGROOM"]
 DIR = os.environ["REGION_DIR"]
@@ -189,17 +192,9 @@ def logged():
 
 def until(what, holds):
     """Waits until `holds` gives something."""
-    deadline = time.monotonic() + PATIENCE
-    while True:
-        try:
-            found = holds()
-        except ClientError:
-            raise
-        if found:
-            return found
-        if time.monotonic() > deadline:
-            raise AssertionError(f"{what} does not come: {logged()[-3000:]}")
-        time.sleep(0.05)
+    found = poll(holds, PATIENCE)
+    assert found, f"{what} does not come: {logged()[-3000:]}"
+    return found
 
 
 def until_state(api, cluster, state):

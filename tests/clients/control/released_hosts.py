@@ -8,6 +8,7 @@ import shutil
 
 import region
 from machines import *
+import messages
 
 RELEASED, FLEET = os.environ["RELEASED"], os.path.join(DIR, "fleet")
 
@@ -51,7 +52,7 @@ try:
         ran = add(second.name, second.token())
         assert ran.returncode == 1 and "copy that one's --fleet" in ran.stderr and not os.path.exists(FLEET), ran
         shutil.copytree(host.fleet, FLEET)
-        assert "has received the backup key" in second.enrol()
+        assert messages.BACKUP_KEY_RECEIVED in second.enrol()
     finally:
         second.kill_agent()
         second.holder.kill()

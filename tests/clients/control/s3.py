@@ -13,6 +13,7 @@ from pathlib import Path
 from unittest import mock
 
 import forms
+import time
 from aws import run
 from region import *
 

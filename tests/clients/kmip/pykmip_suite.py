@@ -22,7 +22,7 @@ FAILURES = {
     "TestProxyKmipClientIntegration::test_register_wrapped_get_destroy": "a key that is wrapped by an object that does not exist",
 }
 
-sh(f"{sys.executable} -m pip download --no-deps --no-binary pykmip pykmip=={version('pykmip')} && tar xf pykmip-*.tar.gz")
+sh(f"{os.environ['PIP']} --python {sys.executable} download --no-deps --no-binary pykmip pykmip=={version('pykmip')} && tar xf pykmip-*.tar.gz")
 Path(".pykmip").mkdir()
 Path(".pykmip/pykmip.conf").write_text(add_product("suite", "pykmip", "--may-fetch"))
 files = [f"kmip/tests/integration/services/test_{name}.py" for name in ["integration", "proxykmipclient"]]

@@ -9,7 +9,6 @@ import json
 import os
 import signal
 import subprocess
-import time
 import uuid
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -24,6 +23,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
+from polling import poll
 
 HERE = Path(__file__).resolve().parent
 VECTORS = json.loads((HERE.parents[2] / "docs/spec/vectors/kms.json").read_text())
@@ -151,10 +151,8 @@ def bring(key, material, algorithm="RSAES_OAEP_SHA_256", by=kms, **members):
 
 
 def until(is_so):
-    deadline = time.monotonic() + 120
-    while not (result := is_so()):
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+    result = poll(is_so, 120)
+    assert result
     return result
 
 
@@ -202,8 +200,10 @@ def hsms():
     return json.loads(subprocess.run(["strongroom", "status", "--json"], capture_output=True).stdout)["hsms"]
 
 
-def warnings():
-    return str(json.loads(subprocess.run(["strongroom", "status", "--json"], capture_output=True).stdout)["warnings"])
+def problems(kind):
+    """The messages of this kind in `status`, as one text."""
+    found = json.loads(subprocess.run(["strongroom", "status", "--json"], capture_output=True).stdout)["problems"]
+    return "\n".join(it["message"] for it in found if it["kind"] == kind)
 
 
 def clock_library():

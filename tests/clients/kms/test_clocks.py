@@ -1,6 +1,7 @@
 """Nothing is destroyed on the clock's word alone, nor by an order that a backup brings back."""
 
 import struct
+import time
 
 from support import *
 
@@ -34,8 +35,8 @@ def test_a_jump_destroys_nothing_and_status_says_what_is_held(set_clock):
     labels = hsm_labels()
 
     set_clock(40)
-    until(lambda: all(key[-36:] in warnings() for key in [ending, expiring]))
-    assert "confirm-clock" in warnings()
+    until(lambda: all(key[-36:] in problems("destruction-held") for key in [ending, expiring]))
+    assert "confirm-clock" in problems("destruction-held")
     assert "is held" in subprocess.run(["strongroom", "doctor"], capture_output=True, text=True).stdout
     # Neither does a new leader destroy them, nor one that starts with the wrong clock.
     kill_leader()
@@ -44,7 +45,7 @@ def test_a_jump_destroys_nothing_and_status_says_what_is_held(set_clock):
     refused("KMSInvalidState", decrypted, blob=blobs[1])
 
     set_clock(0)
-    until(lambda: "held" not in warnings())
+    until(lambda: not problems("destruction-held"))
     until(lambda: send(ENDPOINT + "/ping", method="GET")[0] == 200)
     kms.cancel_key_deletion(KeyId=ending)
     kms.enable_key(KeyId=ending)

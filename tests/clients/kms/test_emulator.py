@@ -53,7 +53,7 @@ def test_the_lines_that_up_prints_are_all_that_a_client_needs():
 print(boto3.client("sts").get_caller_identity()["Arn"], boto3.client("kms").create_key()["KeyMetadata"]["Arn"])"""
     output = run("env", "-i", f"PATH={os.environ['PATH']}", *map("=".join, env.items()), "python", "-c", program)
     assert output.startswith(f"{USERS}emulator arn:aws:kms:us-east-1:{ACCOUNT}:key/")
-    assert "emulator for tests" in warnings()
+    assert problems("kms-emulator")
 
 
 def test_any_credentials_work_and_registered_keys_keep_their_user_and_rights():

@@ -1,6 +1,7 @@
 """States, aliases, tags, imports, policies and grants. It runs after test_cryptography.py."""
 
 import functools
+import time
 
 from support import *
 

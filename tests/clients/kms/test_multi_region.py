@@ -171,7 +171,7 @@ def test_a_primary_key_is_deleted_after_its_last_replica(monkeypatch):
         monkeypatch.setenv("CLOCK_SECONDS", str(days * 86400))
         shift_boto3(monkeypatch, days)
         run("strongroom", "up")
-        until(lambda: "is held" in warnings())
+        until(lambda: problems("destruction-held"))
         run("strongroom", "confirm-clock")
 
     try:

@@ -25,7 +25,7 @@ def test_up_changes_nothing_that_was_fixed_when_the_region_was_made():
     assert "only for a KMS emulator" in up("--kms-seed", "seed.yaml", ok=False)
     assert "--region eu-west-3, which cannot be changed" in up("--region", "us-east-1", ok=False)
     assert "--account 444455556666, which cannot be changed" in up("--account", "000000000000", ok=False)
-    assert (REGION_DIR / "region.json").read_text() == before and "emulator" not in warnings()
+    assert (REGION_DIR / "region.json").read_text() == before and not problems("kms-emulator")
     for options, fault in [(["--region", "Paris"], "invalid --region"), (["--account", "12"], "12 digits"),
                            (["--kms-emulator", "--kms-seed", "absent.yaml"], "absent.yaml")]:
         assert fault in up("--dir", "never", "--address", HOST, "--port-offset", 200, *options, ok=False)

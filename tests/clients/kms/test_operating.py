@@ -1,6 +1,7 @@
 """Other accounts, restores, and the days that pass while no gateway runs."""
 
 import sys
+import time
 
 from support import *
 
@@ -87,7 +88,7 @@ def test_the_leader_rotates_expires_and_deletes_while_no_gateway_runs(monkeypatc
         assert f"KMS API on {ENDPOINT}: stopped" in run("strongroom", "status", "--ready")
         count = lambda labels: [sum(key[-36:] in label for label in labels) for key in [rotating, paused, ending, expiring]]
         # To the HSM, three months switched off look like a wrong clock.
-        until(lambda: count(hsm_labels())[:3] == [2, 1, 1] and "is held" in warnings())
+        until(lambda: count(hsm_labels())[:3] == [2, 1, 1] and problems("destruction-held"))
         assert count(hsm_labels())[3]
         run("strongroom", "confirm-clock")
         until(lambda: count(hsm_labels()) == [2, 1, 0, 0])

@@ -1,6 +1,7 @@
 """AssumeRoleWithWebIdentity, and what a role's temporary credentials may do."""
 
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 from cryptography.hazmat.primitives.asymmetric import rsa

@@ -6,7 +6,7 @@ mount --bind "$HOME" "$HOME"
 mount --bind -o ro "$ROOT" "$ROOT"
 mount -o remount,bind,ro /
 cd "$HOME"
-export AWS_EC2_METADATA_DISABLED=true PYTHONDONTWRITEBYTECODE=1
+export AWS_EC2_METADATA_DISABLED=true
 
 declare -A MEANINGS
 begin() { COMMAND=$1; echo "\$ $1"; rm -f ~/page.step; }
@@ -36,9 +36,9 @@ fails() { if "${@:2}" > ~/page.said 2>&1 || ! grep -e "$1" ~/page.said; then cat
 
 # await CONDITION
 await() {
-    for _ in $(seq 300); do
+    for _ in $(seq 150); do
         if eval "$1" > ~/page.awaited 2>&1; then return; fi
-        sleep 0.2
+        sleep 0.4
     done
     echo "never true: $1"; cat ~/page.awaited; exit 1
 }

@@ -102,9 +102,6 @@ class Deployment:
         """Adds the options that answer a command's prompts."""
         return arguments
 
-    def has_released_members(self):
-        return False
-
     def unfinished_work(self):
         """What a control plane is still doing."""
 

@@ -5,6 +5,7 @@ import time
 
 from command import Command, execute, run
 from harness import KIT, strongroom
+import messages
 from report import require
 
 
@@ -49,7 +50,7 @@ def add_and_revoke_credential(cluster, random):
         if repeat_if_interrupted(cluster, command, result):
             strongroom("credential", "list", "--dir", name)
             strongroom("credential", "revoke", name, "--dir", cluster.directory, *KIT)
-            require("3", "is revoked" in execute(["credential", "list", "--dir", name], 60).output, f"{name} is not revoked")
+            require("3", messages.REVOKED in execute(["credential", "list", "--dir", name], 60).output, f"{name} is not revoked")
 
     name = f"person-{random.getrandbits(32):x}"
     arguments = ["credential", "add", name, "--role", random.choice(["viewer", "operator", "gateways"]), "--out", name]

@@ -77,9 +77,6 @@ class ServerCluster(Deployment):
     def is_up(self, machine):
         return machine.process.poll() is None and self.is_reachable(machine)
 
-    def has_released_members(self):
-        return not all(machine.runs(STRONGROOM) for machine in map(self.machine_of, self.members) if self.is_up(machine))
-
     def fetch_backup(self, made_after):
         file = f"{made_after}.backup"
         if execute(["backup", "fetch", "--out", file, "--dir", self.directory], 15).code == 0:

@@ -108,9 +108,6 @@ def clone(cluster, random):
     machine = victim(cluster, random)
     if not machine or not cluster.is_calm() or cluster.hsm_on(machine) not in cluster.members:
         return None
-    # The last release fences only a clone that is named by its address.
-    if cluster.has_released_members():
-        return None
     copy = cluster.new_machine(random, disk=machine.copy_disk("clone"), program=STRONGROOM)
     require_soon("4", lambda: is_unreported() and "`status` does not name it", f"a clone of {machine} runs on {copy.address}, and ")
     require_soon("4", lambda: serves() and "serves clients", f"a clone of {machine} ")

@@ -187,8 +187,7 @@ def check(deployment, is_protected=False):
         log("    the cluster takes no changes")
     check_health(deployment)
     deployment.update_members()
-    # After `recover`, an HSM of 0.3.0 fails the requests on its old connections.
-    if deployment.takes_changes and not deployment.faults and not deployment.has_released_members():
+    if deployment.takes_changes and not deployment.faults:
         require_soon("4", lambda: not deployment.ledger.application_made_key_since(begin) and "the running one can't: see run.log",
                      "a new program can make keys, but ")
 

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import harness
 from harness import INIT, USER_PIN, Server, attempt, cli, labels, make_key, status, strongroom, wait_for
+import messages
 
 if os.getpid() != 1:
     namespaces = ["--map-root-user", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
@@ -84,7 +85,7 @@ for library in libraries:
 
 # The signature goes through the arm64 module, and this machine's openssl verifies it.
 region = strongroom("up", "--hsms", "1", "--dir", "region")
-assert "Verified OK" in region, region
+assert messages.UP_HAS_SIGNED in region, region
 strongroom("down", "--dir", "region")
 print("arm64 made a region and signed")
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from harness import (INIT, KIT, OWNER, Server, labels, make_key, problems, refused, status, strongroom, wait_for,
                      wait_for_backup)
+import messages
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish
@@ -113,7 +114,7 @@ with case("backups_from_before_a_rollback_are_kept_and_reported"):
     Path(snapshot).rename(new.dir)
     new.start()
     wait_for("the warning", lambda: problems("new", "cluster-diverged"))
-    refused("have diverged", "restore", "disk", Server(), "--copy", "--dir", "copy", "--kit", "prod/recovery-kit", *OWNER, "--yes")
+    refused(messages.DIVERGED, "restore", "disk", Server(), "--copy", "--dir", "copy", "--kit", "prod/recovery-kit", *OWNER, "--yes")
 
 with case("backup_create_accepts_an_emptied_destination"):
     Path("disk").rename("gone")

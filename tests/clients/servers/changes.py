@@ -8,6 +8,7 @@ from pathlib import Path
 
 from harness import (INIT, KIT, OWNER, Server, assert_healthy, attempt, cli, labels, make_key, refused, status,
                      strongroom, wait_for)
+import messages
 
 
 def pins():
@@ -47,7 +48,7 @@ assert "it stays" in strongroom("replace", third, "--dir", "prod", *OWNER)
 # A zeroised server is replaced in place. A client with the old pin refuses the new key.
 shutil.copytree("prod", "before")
 [hsm_id] = [hsm["hsm-id"] for hsm in status("prod")["hsms"] if hsm["server"] == str(third)]
-assert "destroyed its secrets" in strongroom("zeroise", hsm_id, "--dir", "prod", *KIT)
+assert messages.SECRETS_DESTROYED in strongroom("zeroise", hsm_id, "--dir", "prod", *KIT)
 wait_for("it is reported", lambda: third.metric("strongroom_server_task_failing") == 1)
 refused(str(third), "upgrade", "--dir", "prod")
 assert "CLIENTS NEED IT NOW" in strongroom("replace", third, "--dir", "prod", *OWNER, "--yes")

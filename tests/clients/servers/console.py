@@ -10,6 +10,7 @@ import urllib.request
 from pathlib import Path
 
 from harness import INIT, STRONGROOM, Server, refused, status, strongroom, wait_for
+import messages
 
 browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
 
@@ -66,7 +67,7 @@ try:
     assert code == 403 and "read-only" in refusal, refusal
 
     servers[0].kill()
-    page_with("/", "Changes stop if one more HSM fails", "A server does not respond")
+    page_with("/", messages.ONE_MORE_FAILURE, "A server does not respond")
     servers[0].start()
     page_with("/", "1 HSM can fail")
     console.send_signal(signal.SIGINT)

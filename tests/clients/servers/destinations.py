@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from harness import INIT, OWNER, Server, assert_healthy, make_key, refused, status, strongroom, wait_for
+import messages
 from s3 import AWS, start_s3
 
 
@@ -32,7 +33,7 @@ assert first.log.read_text().count("NoSuchBucket") <= 2, "it is logged once, and
 # The cures need no restart.
 Path("disk").unlink()
 s3.create_bucket(Bucket="archive")
-assert "the signature is verified" in strongroom("init", first, "--dir", "prod", *INIT)
+assert messages.SIGNATURE_VERIFIED in strongroom("init", first, "--dir", "prod", *INIT)
 wait_for("both work", lambda: not failures())
 assert not list(Path("disk").rglob(".*"))
 assert "Contents" not in s3.list_objects_v2(Bucket="archive") and "Uploads" not in s3.list_multipart_uploads(Bucket="archive")

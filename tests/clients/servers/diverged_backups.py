@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 from harness import INIT, KIT, OWNER, Server, labels, make_key, problems, refused, strongroom, wait_for, wait_for_backup
+import messages
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish
@@ -33,7 +34,7 @@ with case("recovery_keeps_and_names_the_lost_majoritys_backups"):
     for _ in range(4):
         strongroom("backup", "create", "--dir", "a")
     assert late.exists() and problems("a", "cluster-diverged")
-    refused("have diverged", *restore("a", survivor))
+    refused(messages.DIVERGED, *restore("a", survivor))
 
 with case("key_after_a_rollback_gets_a_backup_of_its_own"):
     server = new_server("b")
@@ -80,7 +81,7 @@ with case("cluster_that_a_released_version_restored_is_noticed"):
         server.start()
     wait_for("the warning", lambda: make_key("d-new", "staged") or problems("d", "cluster-diverged"))
     assert next(staging.dir.glob("hsms/*")).name not in strongroom("backup", "list", "--dir", "d")
-    refused("have diverged", "restore", "d-disk", Server(), "--dir", "d-copy", "--copy", "--kit", "d/recovery-kit", *OWNER)
+    refused(messages.DIVERGED, "restore", "d-disk", Server(), "--dir", "d-copy", "--copy", "--kit", "d/recovery-kit", *OWNER)
 
 with case("later_backup_without_a_change_is_no_divergence"):
     lost, survivor = servers = [new_server("e") for _ in range(2)]

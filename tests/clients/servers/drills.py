@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 from harness import KIT, STRONGROOM, strongroom, wait_for
+import messages
 
 
 def processes_in(directory):
@@ -36,5 +37,5 @@ def assert_interrupted_drills_leave_nothing(directory):
         assert drill.wait() == -number and "hsm" in running
         wait_for("the drill's processes end", lambda: not processes_in(runtime))
         assert any(runtime.rglob("secrets.sealed")) == kills_cleaner and not any(runtime.rglob("seal.key"))
-    assert "The backup is good" in strongroom("backup", "drill", "--dir", directory, *KIT, env=env)
+    assert messages.BACKUP_IS_GOOD in strongroom("backup", "drill", "--dir", directory, *KIT, env=env)
     assert not any(runtime.iterdir()) and not processes_in(runtime)

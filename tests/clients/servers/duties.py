@@ -10,7 +10,8 @@ import boto3
 import botocore.config
 import PyKCS11
 from harness import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, labels,
-                     make_key, pkcs11_session, refused, status, strongroom, wait_for)
+                     make_key, pkcs11_session, refused, problems, status, strongroom, wait_for)
+import messages
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
 from s3 import AWS, start_s3
@@ -84,7 +85,7 @@ wait_for("scheduled backups", lambda: seen.update(Path("disk", cluster).glob("*[
 wait_for("retention", lambda: len(list(Path("disk", cluster).glob("*[0-9].backup"))) == 2)
 Path("disk", cluster).rename("aside")
 Path("disk", cluster).write_text("not a directory")
-wait_for("a warning", lambda: any("cannot make backups" in it for it in status("prod")["warnings"]))
+wait_for("a warning", lambda: problems("prod", "backup-failing"))
 assert third.metric("strongroom_server_task_failing") == 1
 Path("disk", cluster).unlink()
 wait_for("it works again", lambda: third.metric("strongroom_server_task_failing") == 0)
@@ -130,14 +131,14 @@ assert_decrypts([first, second, third])
 cli("prod", ADMIN_PIN, "cluster", "security-group", "set", "--networks", "127.0.0.0/8")
 strongroom("backup", "create", "--dir", "prod")
 assert "s3://site/hsm/" in strongroom("backup", "list", "--dir", "prod")
-assert "The backup is good" in strongroom("backup", "drill", "--dir", "prod", *KIT)
+assert messages.BACKUP_IS_GOOD in strongroom("backup", "drill", "--dir", "prod", *KIT)
 sequence = json.loads(Path("prod/client.json").read_text())["cluster_key_sequence"]
 s3.download_file("site", objects(f"hsm/{cluster}/")[-1], "saved.backup")
 for server in [first, second, third]:
     server.lose()
 new = Server()
 restore = [new, "--dir", "new", "--kit", "prod/recovery-kit", *OWNER]
-refused("needs the recovery kit", "restore", "saved.backup", new, "--dir", "new", *OWNER)
+refused(messages.NEEDS_KIT, "restore", "saved.backup", new, "--dir", "new", *OWNER)
 backup = Path("saved.backup").read_bytes()
 Path("altered.backup").write_bytes(backup[:-40] + bytes([backup[-40] ^ 1]) + backup[-39:])
 refused("damaged", "restore", "altered.backup", *restore, "--yes")

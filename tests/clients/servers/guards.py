@@ -13,6 +13,7 @@ from pathlib import Path
 import PyKCS11
 from harness import (INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, labels, make_key, pkcs11_session, refused,
                      status, strongroom, wait_for)
+import messages
 
 
 def call(server, identity, request):
@@ -92,7 +93,7 @@ refused("belongs to another owner", "init", first, "--dir", "other", *INIT)
 assert "Refused" in call(first, "stranger", "Describe")
 assert "Info" in call(first, "prod/viewer", "Describe")
 assert "needs operator.key" in call(first, "prod/viewer", "Restart")["Refused"]
-assert "needs the recovery kit" in call(first, "prod/operator", {"Erase": {"force": True}})["Refused"]
+assert messages.NEEDS_KIT in call(first, "prod/operator", {"Erase": {"force": True}})["Refused"]
 assert "may still have keys" in call(first, "prod/operator", {"Erase": {"force": False}})["Refused"]
 assert "no backup" in call(first, "prod/operator", {"FetchBackup": "../../claim.json"})["Refused"]
 Path("server.crt").write_text(json.loads((second.dir / "claim.json").read_text())["claim"]["certificate"])
@@ -101,7 +102,7 @@ assert "Refused" in call(first, "server", "Describe")
 shutil.copytree("prod", "viewer", ignore=shutil.ignore_patterns("operator.*", "recovery-kit"))
 assert len(status("viewer")["hsms"]) == 3
 refused("needs operator.key", "leave", third, "--dir", "viewer")
-refused("needs the recovery kit", "backup", "drill", "--dir", "viewer")
+refused(messages.NEEDS_KIT, "backup", "drill", "--dir", "viewer")
 refused("passphrase of the recovery kit is wrong", "renew", "--dir", "prod", "--passphrase-file", "wrong-passphrase")
 refused("not for those", "up", "--dir", "prod")
 
@@ -114,10 +115,10 @@ refused("--fingerprint", "replace", third, "--dir", "prod", *OWNER)
 refused("another fingerprint", "replace", third, "--dir", "prod", *OWNER, "--fingerprint", first.fingerprint())
 assert status("prod")["generation"] == 1
 replace = ["replace", third, "--dir", "prod", *OWNER, "--fingerprint", successor.fingerprint()]
-refused("", *replace, env={**killed, "KILL_AT_TEXT": "joined the cluster"})
+refused("", *replace, env={**killed, "KILL_AT_TEXT": messages.JOINED})
 wait_for("an alert can fire", lambda: first.metric("strongroom_hsm_cluster_key_unsigned") == 1)
 replaced = strongroom(*replace)
-assert "clients need no change" in replaced and labels("before") == {"kept"}
+assert messages.CLIENTS_UNCHANGED in replaced and labels("before") == {"kept"}
 assert_healthy("prod", [first, second, successor])
 assert [hsm["running"] for hsm in status("before")["hsms"]] == [True] * 3, "an older directory follows the members"
 
@@ -129,7 +130,7 @@ wait_for("the stolen HSM runs", lambda: third.metric("strongroom_hsm_up") == 1)
 assert "answers there, and not that of" in status("prod")["hsms"][2]["problem"]
 for directory in ["prod", "before"]:
     refused("sequence", "doctor", "--dir", directory)
-refused("no majority", "status", "--dir", "rebuilt", "--kit", "prod/recovery-kit", *KIT)
+refused(messages.NO_MAJORITY, "status", "--dir", "rebuilt", "--kit", "prod/recovery-kit", *KIT)
 third.kill()
 for server in [first, second, successor]:
     server.start()
@@ -143,8 +144,8 @@ assert json.loads(Path("rebuilt/client.json").read_text()) == json.loads(Path("p
 rebuild = ["init", first, second, "--kit", "prod/recovery-kit", *KIT, "--dir"]
 for _ in range(6):
     refused("sets none", *rebuild, "prod", "--admin-password-file", "wrong-passphrase")
-refused("cannot be changed", *rebuild, "fips", "--mode", "FIPS")
-refused("has no server", *rebuild, "more", Server.free_address())
+refused(messages.CANNOT_BE_CHANGED, *rebuild, "fips", "--mode", "FIPS")
+refused(messages.NO_SUCH_SERVER, *rebuild, "more", Server.free_address())
 strongroom(*rebuild, "pinned", "--pin", "--once", "--admin-password-file", "admin-password")
 assert json.loads(Path("pinned/client.json").read_text())["cluster_key"]
 refused("without --once", *rebuild, "pinned", "--once", "--kms")

@@ -9,12 +9,14 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 import urllib.error
 import urllib.request
 from pathlib import Path
 
 import PyKCS11
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from polling import poll  # noqa: E402
 
 STRONGROOM = os.environ["STRONGROOM"]
 MODULE = Path(STRONGROOM).with_name("libstrongroom_pkcs11.so")
@@ -36,10 +38,8 @@ Path("user-password").write_bytes("user-password\r\n".encode("utf-16"))
 
 
 def wait_for(what, condition, seconds=90):
-    deadline = time.monotonic() + seconds
-    while not (found := condition()):
-        assert time.monotonic() < deadline, f"never true: {what}"
-        time.sleep(0.05)
+    found = poll(condition, seconds)
+    assert found, f"never true: {what}"
     return found
 
 
@@ -81,7 +81,7 @@ def assert_healthy(directory, servers):
         roles = {hsm["server"]: hsm["role"] != "none" and hsm.get("condition") for hsm in found["hsms"]}
         return roles == {str(server): "serving" for server in servers} and found
     found = wait_for(f"{directory} is healthy", is_healthy)
-    assert found["join-policy"] == "owner" and not any("not signed" in it for it in found["warnings"]), found
+    assert found["join-policy"] == "owner" and not any(it["kind"] == "cluster-key-unsigned" for it in found["problems"]), found
     for server in servers:
         wait_for("all know the members", lambda it=server: it.metric("strongroom_hsm_members") == len(servers))
 

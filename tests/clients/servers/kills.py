@@ -1,7 +1,7 @@
 """`init`, `add`, `replace` and `restore` are killed and repeated.
 
 The long form kills each at every one of its steps in turn, and checks the cluster each time. The short form kills one
-run after another, a step later each time, until one gets through.
+run after another, three steps later each time, until one gets through.
 """
 
 import itertools
@@ -23,7 +23,7 @@ def is_killed(step, arguments):
 def survives_kills(name, prepare, check):
     """`prepare` returns the command's arguments."""
     arguments = prepare()
-    for step in itertools.count(1):
+    for kills, step in enumerate(itertools.count(1, 1 if IS_FULL else 3)):  # noqa: B007
         if not is_killed(step, arguments):
             break
         if IS_FULL:
@@ -32,7 +32,7 @@ def survives_kills(name, prepare, check):
             arguments = prepare()
     check()
     assert step > 3
-    print(f"{name}: killed {step - 1} times", flush=True)
+    print(f"{name}: killed {kills} times", flush=True)
 
 
 def empty_site():

@@ -14,6 +14,7 @@ from pathlib import Path
 import boto3
 from botocore.config import Config
 from harness import INIT, IS_FULL, KIT, OWNER, STRONGROOM, USER_PIN, Server, assert_healthy, attempt, labels, make_key, problems, refused, status, strongroom, wait_for_backup
+import messages
 from kmip.pie.client import ProxyKmipClient
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
@@ -92,7 +93,7 @@ with case("gateways_credential_works_without_the_kit_until_it_is_revoked"):
     before = password_generations()
     # In another copy, so that the directory which rotates has an outdated generation.
     strongroom("credential", "revoke", "gina", "--dir", shutil.copytree("prod", "other"), *KIT)
-    refused("is revoked", "kms", "access-key", "list", "--dir", "gina")
+    refused(messages.REVOKED, "kms", "access-key", "list", "--dir", "gina")
     assert min(password_generations()) > max(before)
     use_kms("old/kms-ca.crt")
 
@@ -100,7 +101,7 @@ with case("shared_certificates_are_revoked_and_a_rebuilt_directory_has_valid_one
     strongroom("credential", "revoke", "shared", "--dir", "other", *KIT)
     for file in Path("other").glob("operator.*"):
         shutil.copy(file, "prod")
-    refused("is revoked", "status", "--dir", "old")
+    refused(messages.REVOKED, "status", "--dir", "old")
     strongroom("status", "--dir", "rebuilt", "--kit", "prod/recovery-kit", *KIT)
     strongroom("backup", "create", "--dir", "rebuilt")
     strongroom("backup", "fetch", "--dir", "prod", "--out", "before.backup")
@@ -153,7 +154,7 @@ with case("revocation_survives_a_restore"):
     for name in ["stays", "leaves"]:
         shutil.copy("later/region.json", name)
     assert "stays" in strongroom("credential", "list", "--dir", "stays")
-    refused("is revoked", "credential", "list", "--dir", "leaves")
+    refused(messages.REVOKED, "credential", "list", "--dir", "leaves")
     strongroom("backup", "create", "--dir", "later")
 
 with case("backup_of_the_former_kit_is_restored_under_the_new_one"):

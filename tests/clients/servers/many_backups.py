@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from harness import INIT, KIT, Server, strongroom
+import messages
 
 strongroom("init", Server("--backup-to", "disk", "--backup-budget", "0"), "--dir", "prod", *INIT)
 made = sorted(Path("disk").glob("*/*.backup"))
@@ -11,5 +12,5 @@ for file in older:
     file.touch()
 listed = [line.split()[0] for line in strongroom("backup", "list", "--dir", "prod").splitlines()]
 assert listed == [file.name for file in older + made], (len(listed), listed[-3:])
-assert "The backup is good" in strongroom("backup", "drill", "--dir", "prod", *KIT)
+assert messages.BACKUP_IS_GOOD in strongroom("backup", "drill", "--dir", "prod", *KIT)
 print("many_backups: done")

@@ -1,9 +1,10 @@
-"""Servers of the last release and of today are one cluster, and either version's commands manage it.
+"""Servers of the last release and of today are one cluster, and either version's commands manage it until `upgrade`.
 
 Environment, beside that of harness.py: RELEASED_PROGRAM, that release's `strongroom`.
 """
 
 import os
+import shutil
 
 from harness import INIT, KIT, STRONGROOM, Server, assert_healthy, labels, make_key, status, strongroom
 
@@ -48,5 +49,16 @@ restart(first, OLD)
 check([first, fourth, fifth])
 
 strongroom("backup", "create", "--dir", "prod", program=OLD)
+assert labels("prod") == made
+
+# As a package manager does it: the file is replaced under the running servers.
+servers, installed = [first, fourth, fifth], os.path.abspath("strongroom")
+shutil.copy(OLD, installed)
+for server in servers:
+    restart(server, installed)
+    assert_healthy("prod", servers)
+os.replace(shutil.copy(STRONGROOM, "strongroom.new"), installed)
+strongroom("upgrade", "--raise", "--dir", "prod")
+assert [hsm["version"] for hsm in status("prod")["hsms"]] == [VERSIONS[STRONGROOM]] * 3
 assert labels("prod") == made
 print("mixed_versions: done")

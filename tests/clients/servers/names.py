@@ -15,7 +15,8 @@ if os.getpid() != 1:
     # All that it starts ends with it.
     os.execvp("unshare", ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", sys.executable, __file__])
 
-from harness import ADMIN_PIN, INIT, STRONGROOM, USER_PIN, Server, attempt, cli, make_key, status, strongroom, wait_for  # noqa: E402
+from harness import ADMIN_PIN, INIT, STRONGROOM, USER_PIN, Server, attempt, cli, make_key, problems, strongroom, wait_for  # noqa: E402
+import messages  # noqa: E402
 
 
 def shell(command, *inside):
@@ -67,9 +68,9 @@ cli("prod", ADMIN_PIN, "cluster", "security-group", "set", "--networks", "10.0.0
 for number, options in [(11, []), (12, ["--advertise", "10.0.0.2"])]:
     make_key("prod", "deleted")
     clone = Machine(number, *options, copy_of=servers[1])
-    wait_for("the fence", lambda it=clone: "it is fenced" in it.log.read_text())
+    wait_for("the fence", lambda it=clone: messages.FENCED in it.log.read_text())
     cli("prod", USER_PIN, "key", "delete", "--filter", "attr.label=deleted")
-    wait_for("status names the clone", lambda it=clone: f"the copy on {it.address}" in str(status("prod")["warnings"]))
+    wait_for("status names the clone", lambda it=clone: any(it.address in found for found in problems("prod", "duplicate-hsm")))
     assert "deleted" not in clone.lists_keys()
     wait_for("its gateways are stopped", lambda it=clone: len(it.children()) == 1)
     assert clone.get("/ready")[0] == 503

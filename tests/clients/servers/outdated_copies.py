@@ -3,6 +3,7 @@
 import shutil
 
 from harness import INIT, KIT, OWNER, Server, assert_healthy, attempt, refused, status, strongroom
+import messages
 
 JOIN = [*OWNER, "--yes"]
 
@@ -56,6 +57,6 @@ assert_healthy("of-nobody", [c, d])
 for server in c, d:
     server.lose()
 assert "strongroom restore" in warnings(PROD)
-refused("no majority", "add", a, *PROD, *JOIN)
+refused(messages.NO_MAJORITY, "add", a, *PROD, *JOIN)
 assert not any(a.dir.glob("hsms/*"))
 print("outdated_copies: done")

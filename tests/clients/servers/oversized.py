@@ -9,7 +9,7 @@ import signal
 from pathlib import Path
 
 import PyKCS11
-from harness import INIT, MODULE, STRONGROOM, USER_PIN, Server, attempt, pkcs11_session, status, strongroom, wait_for
+from harness import INIT, MODULE, STRONGROOM, USER_PIN, Server, attempt, pkcs11_session, problems, strongroom, wait_for
 
 PROGRAMS, USES, LOG_BYTES_MAX = 24, 1200, 1_000_000
 RELEASED = os.environ["RELEASED_PROGRAM"]
@@ -44,7 +44,7 @@ for _ in range(PROGRAMS):
     processes.Process(target=use_and_stay_connected, args=[done], daemon=True).start()
 assert all(done.acquire(timeout=120) for _ in range(PROGRAMS))
 release.touch()
-wait_for("0.3.0 fails to archive", lambda: not has_room() and any("archive" in it and "cannot" in it for it in status("prod")["warnings"]))
+wait_for("0.3.0 fails to archive", lambda: not has_room() and problems("prod", "audit-archive-failing"))
 server.stop()
 
 server.program = STRONGROOM

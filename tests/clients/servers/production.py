@@ -12,13 +12,14 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path.append(str(HERE.parent / "manual"))
+sys.path += [str(HERE.parent), str(HERE.parent / "manual")]
 
 import pages  # noqa: E402
+from polling import poll  # noqa: E402
+import messages  # noqa: E402
 
 SERVICE_USER, OWNER, APPLICATION = 61001, 61002, 61003
 PATH = "/usr/sbin:/usr/bin:/bin"
@@ -39,10 +40,7 @@ def shell(command, *inside):
 
 
 def wait_for(what, condition):
-    deadline = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < deadline, f"never true: {what}"
-        time.sleep(0.05)
+    assert poll(condition, 120), f"never true: {what}"
 
 
 def printed(words):
@@ -264,7 +262,7 @@ for number, (old, new) in enumerate([("hsm1", "hsm1"), ("hsm2", "hsm2"), ("hsm3"
     application.goes_on(f"the loss of {old}")
     site[new] = Machine(f"{new}.example", f"fd00::1{number}", behind_nat=new == "hsm2")
     output = laptop(same_name.replace("hsm1", old) if old == new else printed("replace hsm3.example"))
-    assert ("clients need no change" if old == new else "before another name changes") in output, output
+    assert (messages.CLIENTS_UNCHANGED if old == new else "before another name changes") in output, output
     application.goes_on(f"the replacement of {old}")
 
 extra = Machine("hsm5.example", "fd00::5", behind_nat=True, advertise=True)

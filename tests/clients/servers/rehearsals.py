@@ -12,6 +12,7 @@ from pathlib import Path
 
 from harness import (INIT, KIT, USER_PIN, Server, assert_healthy, attempt, labels, make_key, problems, refused, status,
                      strongroom, wait_for, wait_for_backup)
+import messages
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
 
@@ -70,7 +71,7 @@ with case("copy_has_the_keys_and_an_identity_of_its_own"):
     assert labels("copy") == {"payroll"} and status("copy")["cluster-id"] != status("prod")["cluster-id"]
     assert "before, and keep their changes" in strongroom(*copy)
     refused("was begun without --replicate-to", *copy, "--replicate-to", "prod")
-    assert "The backup is good" in strongroom("backup", "drill", "--dir", "copy", "--passphrase-file", "other-passphrase")
+    assert messages.BACKUP_IS_GOOD in strongroom("backup", "drill", "--dir", "copy", "--passphrase-file", "other-passphrase")
 
 with case("clients_and_operators_refuse_the_other_cluster"):
     assert "not issued by" in visit("prod", staging[0]) and "not issued by" in visit("copy", production)
@@ -118,7 +119,7 @@ with case("diverged_clusters_need_a_file"):
     wait_for_backup("prod")
     spare = Server()
     output = attempt("restore", "disk", spare, "--dir", "rescue", *RESTORE, "--copy").stderr
-    assert "have diverged" in output and output.count(".backup") == 2, output
+    assert messages.DIVERGED in output and output.count(".backup") == 2, output
 
 with case("reclaim_wins_back_a_client"):
     assert not visit("prod", successor) and "outdated cluster key" in visit("prod", production)

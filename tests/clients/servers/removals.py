@@ -12,6 +12,7 @@ from pathlib import Path
 
 from harness import (INIT, KIT, OWNER, STRONGROOM, Server, assert_healthy, attempt, labels, make_key, refused, status,
                      strongroom, wait_for)
+import messages
 
 FOUNDER, PROGRAM = (os.environ.get(name, STRONGROOM) for name in ("FOUNDER", "SERVER_PROGRAM"))
 DIR, JOIN = ["--dir", "prod"], ["--dir", "prod", *OWNER, "--yes"]
@@ -66,7 +67,7 @@ first, second, third = servers
 # A member replaces nobody, and a mistyped name is no finished work.
 refused("is a member already", "replace", first, second, *JOIN)
 refused("has no HSM", "leave", "hsm9.example", *DIR)
-refused("has no server", "replace", "hsm9.example", second, *JOIN)
+refused(messages.NO_SUCH_SERVER, "replace", "hsm9.example", second, *JOIN)
 
 # While one of three is down, the others stay.
 third.kill()
@@ -111,7 +112,7 @@ check(survivors)
 for server in survivors[1:]:
     strongroom("leave", server, *DIR)
 last = survivors[0]
-refused("last HSM", "leave", last, *DIR)
+refused(messages.LAST_HSM, "leave", last, *DIR)
 check([last])
 
 # A newcomer that never got the keys is no holder. The member can't reach its port 2225.

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import sealed_files
 from harness import INIT, OWNER, Server, assert_healthy, labels, make_key, problems, refused, status, strongroom, wait_for
+import messages
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish  # noqa: E402
@@ -146,7 +147,7 @@ with case("pcr_binding_holds_and_is_dropped_only_on_request"):
     assert "Esys_Unseal" in tpm.tools(sealed_files.unseal_script(sealed(first))).stderr
     tpm.extend("2")
     restart(first, f"{tpm.seal},pcrs=7")
-    waits("a PCR has changed")
+    waits(messages.PCR_CHANGED)
     restart(first, tpm.seal)
     waits("is weaker")
     tpm.cut_power()
@@ -159,7 +160,7 @@ with case("another_tpm_opens_nothing_and_replace_is_the_cure"):
     before, tpm.state = sealed(first), "new-tpm"
     tpm.cut_power()
     restart(first, tpm.seal)
-    waits("not the TPM that sealed this disk")
+    waits(messages.OTHER_TPM)
     assert sealed(first) == before
     strongroom("replace", first, "--dir", "prod", *OWNER, "--yes")
     serves(first, "tpm")

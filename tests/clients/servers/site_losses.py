@@ -12,10 +12,10 @@ from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from pathlib import Path
 
 import PyKCS11
-from harness import INIT, MODULE, OWNER, USER_PIN, Server, pkcs11_session, strongroom, wait_for, wait_for_backup
+from harness import INIT, IS_FULL, MODULE, OWNER, USER_PIN, Server, pkcs11_session, strongroom, wait_for, wait_for_backup
 from s3 import AWS, start_seaweedfs
 
-ROUNDS, KEYS = 20, 10_000
+ROUNDS, KEYS = (20, 10_000) if IS_FULL else (2, 80)
 
 
 def make_key(session, label):
@@ -38,6 +38,10 @@ def make_keys(ledger):
             make_key(session, label := os.urandom(8).hex())
             print(label, time.monotonic(), file=lines)
             time.sleep(0.1)
+
+
+def backups():
+    return {line.split()[0] for line in strongroom("backup", "list", "--dir", "prod").splitlines()}
 
 
 def sign_and_find(labels):
@@ -65,7 +69,12 @@ for number in range(ROUNDS):
     program = multiprocessing.Process(target=make_keys, args=[ledger], daemon=True)
     program.start()
     wait_for("the first key", lambda it=ledger: it.exists() and it.read_text())
-    time.sleep(random.uniform(1, 8))
+    if number == 0:
+        # Some new key must survive.
+        known = backups()
+        wait_for("a backup of a new key", lambda: backups() - known)
+    # Chooses the moment of the loss.
+    time.sleep(random.uniform(1, 8) if IS_FULL else random.uniform(0, 1))
     with ThreadPoolExecutor() as pool:
         list(pool.map(Server.kill, servers))
     cut = time.monotonic()

@@ -7,7 +7,7 @@ import os
 import shlex
 from pathlib import Path
 
-from harness import INIT, IS_FULL, KIT, OWNER, STRONGROOM, Server, assert_healthy, labels, make_key, status, strongroom
+from harness import INIT, IS_FULL, KIT, OWNER, STRONGROOM, Server, assert_healthy, labels, make_key, problems, status, strongroom
 
 SLOW = Path("slow-strongroom").absolute()
 command = [os.environ["INTERCEPTOR"], "sync-delay", os.environ["SYNC_MS_FILE"], STRONGROOM]
@@ -20,7 +20,7 @@ make_key("prod", "kept")
 servers[0].stop()
 servers[0].start()
 assert_healthy("prod", servers)
-assert sum("slow disk" in warning for warning in status("prod")["warnings"]) >= 2, status("prod")["warnings"]
+assert len(problems("prod", "disk-slow")) >= 2, status("prod")["warnings"]
 assert all(server.metric("strongroom_hsm_disk_write_seconds") >= 0.1 for server in servers[1:])
 
 if IS_FULL:

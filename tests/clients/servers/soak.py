@@ -19,6 +19,7 @@ import boto3
 import botocore.config
 import PyKCS11
 from harness import INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, attempt, cli, pkcs11_session, status, strongroom
+import messages
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
 
@@ -242,7 +243,7 @@ report = verify_archive(uses)
 print(f"the archive verifies: {report.count(': good: ')} files, {total(report, 'changes'):,} changes, "
       f"{total(report, 'uses of keys'):,} uses of keys for the programs' {uses:,}")
 assert "lost" not in report, report
-assert len(backups) > 1 and "The backup is good" in strongroom("backup", "drill", "--dir", "prod", *KIT)
+assert len(backups) > 1 and messages.BACKUP_IS_GOOD in strongroom("backup", "drill", "--dir", "prod", *KIT)
 assert_no_failure()
 assert_healthy("prod", servers)
 assert not grown, f"these have grown: {grown}"

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from debian import output_of
 from guest import step
+import messages
 
 PROGRAMS = Path(os.environ["STRONGROOM"]).parent
 MODULE, SOFTHSM2_MODULE = (f"/usr/lib/strongroom/libstrongroom_{name}.so" for name in ["pkcs11", "softhsm2"])
@@ -45,7 +46,7 @@ def assert_signs(guest, preparation, pin, module=MODULE):
 
 def up_signs(guest, options=""):
     output = guest.run_as_user(f"strongroom up {options}")
-    assert "Verified OK" in output, output
+    assert messages.UP_HAS_SIGNED in output, output
     step("`up` has signed")
     assert_signs(guest, 'eval "$(strongroom env)"', "$CLOUDHSM_PIN")
     status = guest.run_as_user("strongroom status; strongroom down")
@@ -60,7 +61,7 @@ def init_signs(guest):
         until grep -qs fingerprint server.log; do kill -0 $!; sleep 1; done
         strongroom init 127.0.0.1 --dir prod --token-file token --passphrase-file password \\
             --admin-password-file password --user-password-file password""")
-    assert "the signature is verified" in output, output
+    assert messages.SIGNATURE_VERIFIED in output, output
     step("`init` has signed")
     assert_signs(guest, "export STRONGROOM_CONFIG=$PWD/prod/client.json", "crypto_user:a-test-password")
     guest.run_as_user("kill $(cat server.pid)")

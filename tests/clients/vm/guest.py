@@ -16,7 +16,7 @@ import sys
 import time
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "containers"))
+sys.path += [str(Path(__file__).resolve().parents[1] / name) for name in ["containers", ""]]
 
 from debian import output_of  # noqa: E402
 from runner import GATEWAY, sh, wait_for  # noqa: E402

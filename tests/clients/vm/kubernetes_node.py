@@ -17,6 +17,7 @@ from pathlib import Path
 import debian
 from debian import output_of
 from guest import ADDRESS, TIMEOUT_SECONDS, Guest, Root, step, systemd_root
+import messages
 from runner import GATEWAY, REPOSITORY, sh, wait_for
 
 sys.path += [str(REPOSITORY / "tests/clients" / name) for name in ["kubernetes", "manual"]]
@@ -131,7 +132,7 @@ def initialise():
         subprocess.run(["bash", "-ec", "\n".join(preparation)], stdout=log, stderr=log, check=True)
     wait_for("the ports are forwarded", lambda: run("ss", "-Hltn").count(":2226 ") == len(SERVERS))
     output = laptop(f"{init} --passphrase-file passphrase --admin-password-file admin-password --user-password-file user-password")
-    assert "the signature is verified" in output, output
+    assert messages.SIGNATURE_VERIFIED in output, output
     wait_until_servers_are_ready()
     step("`init` has signed")
     manual("laptop.json|configure-cli|generate-asymmetric-pair")

@@ -21,6 +21,7 @@ import debian
 import PyKCS11
 from debian import output_of
 from guest import ADDRESS, TIMEOUT_SECONDS, Guest, step, systemd_root
+import messages
 from kmip.core.enums import CryptographicAlgorithm
 from kmip.pie.client import ProxyKmipClient
 from owner import PROGRAMS, laptop, printed, printed_block
@@ -157,7 +158,7 @@ def set_up_cluster():
     wait_until_server_listens()
     output = laptop(f"{printed('production', 'strongroom init')} {KIT} --admin-password-file admin-password --user-password-file user-password",
                     Path(RELEASED_PROGRAM).parent if RELEASED_PROGRAM else PROGRAMS)
-    assert "the signature is verified" in output, output
+    assert messages.SIGNATURE_VERIFIED in output, output
     laptop(f"{printed('production', 'password of crypto_user')} <<< user-password; {printed('production', 'generate-symmetric')}")
     step("`init` has signed")
 
@@ -304,7 +305,7 @@ def start_control_plane_and_host():
 def wait_until_region_has_signed():
     guest.wait_for("journalctl -b -u strongroom | grep 'Ready after' || ! systemctl show strongroom | grep -x NRestarts=0")
     assert_never_failed("strongroom")
-    assert "Verified OK" in guest.run("journalctl -b -u strongroom")
+    assert messages.UP_HAS_SIGNED in guest.run("journalctl -b -u strongroom")
 
 
 def run_units_of_regions():

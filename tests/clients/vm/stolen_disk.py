@@ -16,6 +16,7 @@ from pathlib import Path
 import debian
 from debian import output_of
 from guest import ADDRESS, FILES, TIMEOUT_SECONDS, Guest, step, systemd_root
+import messages
 from kmip.core.enums import CryptographicAlgorithm
 from kmip.pie.client import ProxyKmipClient
 from kmip.pie.objects import SymmetricKey
@@ -176,7 +177,7 @@ def steal_disk():
     assert found_on_disk([*forms, before[:200]]) == {before[:200]}
     guest.tpm_state = "another-tpm"
     guest.power_on()
-    wait_for_status("not the TPM that sealed this disk")
+    wait_for_status(messages.OTHER_TPM)
     refused("not the TPM", "strongroom server reseal --seal file --weaken")
     refused("integrity check failed", "cd /run; " + sealed_files.unseal_script(before))
     assert sealed() == before and ":2223" not in guest.run("busybox netstat -ltn")
@@ -193,7 +194,7 @@ def change_seals():
     assert sealed()[:200] != before[:200]
     guest.run(printed("seal", "pcrs=7"))
     guest.run(f"tpm2_pcrextend 7:sha256={'1' * 64}")
-    refused("a PCR has changed", "strongroom server reseal")
+    refused(messages.PCR_CHANGED, "strongroom server reseal")
     assert_serves("tpm")
     guest.reboot()
     assert_serves("tpm")

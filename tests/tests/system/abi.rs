@@ -24,6 +24,7 @@ fn the_suites_pass_on_a_cluster() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn the_suites_pass_on_a_local_cloudhsm() {
     run_suites(&LocalToken::cloudhsm("abi"));
 }

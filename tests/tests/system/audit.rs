@@ -6,9 +6,7 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use strongroom_tests::{
-    Program, Region, command_line, kept, kill_hard, program, python_with, spawn, stop,
-};
+use strongroom_tests::{Program, Region, command_line, kill_hard, program, spawn, stop};
 
 /// The time-out for background work. It detects a failure and measures nothing.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -326,7 +324,7 @@ pub(crate) fn independent(region: &Region, files: &[PathBuf]) -> Program {
 }
 
 fn python() -> Program {
-    let python = python_with(&kept("cryptography-50.0.2"), &["cryptography==50.0.2"]);
+    let python = crate::kms::python();
     program(python.to_str().expect("a path"))
 }
 

@@ -23,9 +23,9 @@ const USES: usize = 1200;
 const LOG_BYTES_MAX: &str = "1000000";
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn release_0_3_0_reads_the_records_of_piled_up_uses() {
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    let Some(old) = released_program("0.3.0") else { return };
     let region = Region::up("audit-piled-up");
     let _hsm = fill_log(&region, &release().join("strongroom"));
     program(&old).args(["audit", "export", "--dir"]).arg(region.dir()).ok();
@@ -37,9 +37,9 @@ fn release_0_3_0_reads_the_records_of_piled_up_uses() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn oversized_record_of_0_3_0_is_exported_archived_and_pruned() {
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    let Some(old) = released_program("0.3.0") else { return };
     let region = Region::made_by(&old, "audit-oversized", 1);
     let _hsm = fill_log(&region, Path::new(&old));
 
@@ -65,9 +65,10 @@ fn oversized_record_of_0_3_0_is_exported_archived_and_pruned() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn server_archives_and_prunes_an_oversized_record_of_0_3_0() {
     let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    let Some(old) = released_program("0.3.0") else { return };
     let library = compile_module("hold_housekeeping", &scratch);
     crate::servers::run_with("oversized", |script| {
         script.env("RELEASED_PROGRAM", old).env("HOLD_LIBRARY", library)

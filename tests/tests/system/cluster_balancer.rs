@@ -27,7 +27,7 @@ fn behind_a_load_balancer_calls_fail_over_and_every_audit_log_is_exported() {
     assert_eq!(refused.matches("not by source address").count(), 2, "{refused}");
 
     let module = logged_in(&config(&region, ROUND_ROBIN), region.variable("CLOUDHSM_PIN"));
-    let report = Load::on(&module).with_short_rounds().run(|load| {
+    let report = Load::on(&module).run(|load| {
         let process = region.process_of(region.leader());
         signal(process, "-STOP");
         load.everybody_goes_on();

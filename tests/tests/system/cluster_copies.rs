@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use strongroom_tests::{ByHand, Load, Region, command_line, logged_in, program, spawn};
+use strongroom_tests::{ByHand, Load, Region, command_line, logged_in, message, program, spawn};
 
 #[test]
 fn a_folder_that_is_put_back_costs_no_key_while_the_newer_hsm_is_away() {
@@ -14,7 +14,7 @@ fn a_folder_that_is_put_back_costs_no_key_while_the_newer_hsm_is_away() {
     });
     region.make_key("refused").fails();
     assert!(region.status()["leader"].is_null());
-    assert!(region.warnings().contains("older copy"), "{}", region.warnings());
+    assert!(region.has_problem("older-disk"), "{}", region.status());
 
     region.start();
     region.wait_until_equal();
@@ -66,11 +66,14 @@ fn a_lone_hsm_on_an_older_disk_waits_for_a_person() {
     // Each start raises the disk's boot number.
     for _ in 0..3 {
         let refused = region.strongroom("up").fails();
-        assert!(refused.contains("older copy") && refused.contains("accept-loss"), "{refused}");
+        assert!(
+            refused.contains(message("OLDER_COPY")) && refused.contains("accept-loss"),
+            "{refused}"
+        );
         region.strongroom("down").ok();
     }
     region.strongroom("accept-loss").arg(region.id_of(0)).ok();
-    assert!(region.start().contains("Verified OK"));
+    assert!(region.start().contains(message("UP_HAS_SIGNED")));
     assert!(!region.labels().contains(&"lost".to_owned()));
 }
 
@@ -94,14 +97,14 @@ fn a_copy_that_starts_beside_its_original_is_fenced() {
         let copy =
             ByHand(copy.stderr(fs::File::create(&log).expect("a log")).spawn().expect("the copy"));
         region.wait_until("the copy says so", |_| {
-            fs::read_to_string(&log).is_ok_and(|log| log.contains("it is fenced"))
+            fs::read_to_string(&log).is_ok_and(|log| log.contains(message("FENCED")))
         });
         copy
     };
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
     let report = Load::on(&module).run(|load| {
         let running = start_copy();
-        let warnings = region.warnings();
+        let warnings = region.problems("duplicate-hsm");
         assert!(
             warnings.contains("two HSMs run as") && warnings.contains(&elsewhere),
             "{warnings}"

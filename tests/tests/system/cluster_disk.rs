@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cryptoki_sys::CKM_ECDSA;
 use strongroom_store::{DataDirectory, Error, LogPosition, RootSecrets, RotationReason, Store};
-use strongroom_tests::{Load, MountNamespace, Region, logged_in, program, stop};
+use strongroom_tests::{Load, MountNamespace, Region, logged_in, message, program, stop};
 
 #[test]
 #[ignore = "needs root to mount: cargo xtask test --system"]
@@ -75,7 +75,7 @@ fn a_region_survives_its_full_disk(count: usize) {
     let generate = "key generate-symmetric aes --label refused --key-length-bytes 32";
     let refused = region.program("cloudhsm-cli").args(generate.split(' ')).fails();
     let doctor = format!("{:?}", region.program("strongroom").arg("doctor").output());
-    for output in [refused, doctor, region.warnings(), region.strongroom("up").fails()] {
+    for output in [refused, doctor, region.problems("disk-full"), region.strongroom("up").fails()] {
         assert!(output.contains("disk full") && !output.contains("replace"), "{output}");
     }
     region.wait_until("the API says so", |_| describe_clusters(&region).contains("disk full"));
@@ -107,7 +107,7 @@ fn a_region_survives_its_full_disk(count: usize) {
     assert!(!output.contains("replace"), "{output}");
     fs::remove_file(filler).expect("room again");
     region.wait_until("no disk is full", |hsms| hsms.iter().all(|hsm| hsm["disk-full"] != true));
-    assert!(region.start().contains("Verified OK"));
+    assert!(region.start().contains(message("UP_HAS_SIGNED")));
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn a_distant_member_joins_stays_current_and_carries_on_with_one_other() {
     // This program is on the far side: it has no other HSM.
     addresses[..FAR].iter().for_each(|near| network.cut_clients(near));
     let module = logged_in(&region.config_beginning_at(FAR), region.variable("CLOUDHSM_PIN"));
-    let report = Load::on(&module).with_short_rounds().run(|load| {
+    let report = Load::on(&module).run(|load| {
         load.everybody_goes_on();
         assert_eq!(region.leader(), leader);
         kill_hard(region.process_of(leader));

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use strongroom_tests::{Region, program};
+use strongroom_tests::{Region, message, program};
 
 #[test]
 fn under_policy_owner_only_an_hsm_of_a_host_that_the_owner_has_enrolled_joins() {
@@ -17,7 +17,7 @@ fn under_policy_owner_only_an_hsm_of_a_host_that_the_owner_has_enrolled_joins() 
     fs::rename(region.dir().join("customerCA.key"), &owner.key).expect("moved");
 
     let refused = grown(&region);
-    assert!(refused.contains("enrol this host"), "{refused}");
+    assert!(refused.contains(message("ENROL_HOST")), "{refused}");
 
     let stranger = Ca::new(&away, "stranger");
     enrol(&region, &away, &stranger, "Strongroom join key");
@@ -32,7 +32,7 @@ fn under_policy_owner_only_an_hsm_of_a_host_that_the_owner_has_enrolled_joins() 
 
     enrol(&region, &away, &owner, "Strongroom join key");
     let output = region.resize(2);
-    assert!(output.contains("joined the cluster"), "{output}");
+    assert!(output.contains(message("JOINED")), "{output}");
     region.wait_until_equal();
 }
 
@@ -69,7 +69,7 @@ fn under_policy_quorum_an_hsm_waits_for_enough_admins_who_mean_its_own_key() {
     assert_eq!(region.hsms()[1]["condition"], "waiting", "it serves nobody");
     approve("bob", fingerprint).ok();
     let output = region.resize(2);
-    assert!(output.contains("joined the cluster"), "{output}");
+    assert!(output.contains(message("JOINED")), "{output}");
     region.wait_until_equal();
 }
 

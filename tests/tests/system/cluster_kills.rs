@@ -7,8 +7,8 @@ use strongroom_tests::{Load, Region, full, kill_hard, logged_in};
 fn nobody_notices_that_hsms_are_killed_one_after_another() {
     let region = Region::cluster("kills", 3);
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
-    let kills = if full() { 30 } else { 8 };
-    let report = Load::on(&module).with_short_rounds().run(|load| {
+    let kills = if full() { 30 } else { 4 };
+    let report = Load::on(&module).run(|load| {
         for kill in 0..kills {
             // The leader every second time: followers are lost more cheaply.
             let victim = if kill % 2 == 0 { region.leader() } else { kill % 3 };

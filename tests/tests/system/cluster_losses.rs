@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::Value;
-use strongroom_tests::{ByHand, Region, command_line, kill_hard, program, spawn, stop};
+use strongroom_tests::{ByHand, Region, command_line, kill_hard, message, program, spawn, stop};
 
 #[test]
 fn a_lost_hsm_is_replaced_by_a_new_one_in_its_place() {
@@ -14,7 +14,7 @@ fn a_lost_hsm_is_replaced_by_a_new_one_in_its_place() {
     kill_hard(region.process_of(1));
     fs::remove_dir_all(region.folder_of(1)).expect("its data is gone");
     region.strongroom("replace").arg(&lost).ok();
-    assert!(region.start().contains("Verified OK"));
+    assert!(region.start().contains(message("UP_HAS_SIGNED")));
     region.wait_until_equal();
     assert_ne!(region.id_of(1), lost);
     assert_eq!(objects(&region), keys);
@@ -32,7 +32,7 @@ fn a_working_hsm_is_replaced_without_a_new_key_of_the_cluster() {
     let old = region.id_of(0);
     let pin = client_config(&region)["cluster_key"].clone();
     region.strongroom("replace").arg(&old).ok();
-    assert!(region.start().contains("Verified OK"));
+    assert!(region.start().contains(message("UP_HAS_SIGNED")));
     assert_ne!(region.id_of(0), old);
     assert_eq!(region.status()["generation"], 1);
     assert_eq!(client_config(&region)["cluster_key"], pin);
@@ -58,7 +58,7 @@ fn a_token_has_one_serial_number_whichever_hsm_answers_and_keeps_it() {
     };
     answers(&region);
     region.strongroom("replace").arg(&serial).ok();
-    assert!(region.start().contains("Verified OK"));
+    assert!(region.start().contains(message("UP_HAS_SIGNED")));
     region.wait_until_equal();
     answers(&region);
 }
@@ -85,7 +85,7 @@ fn without_a_majority_nothing_is_replaced_but_recovered_on_the_owners_word() {
     for id in &lost {
         region.strongroom("replace").arg(id).ok();
     }
-    assert!(region.start().contains("Verified OK"));
+    assert!(region.start().contains(message("UP_HAS_SIGNED")));
     region.wait_until_equal();
     assert_eq!(objects(&region), keys);
 }

@@ -10,7 +10,7 @@ fn whoever_is_cut_off_serves_keys_and_takes_no_change() {
     let region = Region::cluster("partition", 3);
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
 
-    let report = Load::on(&module).with_short_rounds().run(|load| {
+    let report = Load::on(&module).run(|load| {
         for round in 0..3 {
             // The leader, then a follower, from both others.
             let alone = if round == 0 { region.leader() } else { round };

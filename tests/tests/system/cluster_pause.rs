@@ -6,7 +6,7 @@ use strongroom_tests::{Load, Region, logged_in, signal};
 fn nobody_waits_for_an_hsm_that_stands_still() {
     let region = Region::cluster("pause", 3);
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
-    let report = Load::on(&module).with_short_rounds().run(|load| {
+    let report = Load::on(&module).run(|load| {
         for round in 0..4 {
             let victim = if round == 0 { region.leader() } else { round - 1 };
             let process = region.process_of(victim);

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Lines};
 use std::process::{Child, ChildStdout, Stdio};
 
 use serde_json::Value;
-use strongroom_tests::{Network, Region, kill_hard, program};
+use strongroom_tests::{Network, Region, kill_hard, message, program};
 
 #[test]
 fn a_region_grows_and_shrinks_and_no_key_is_lost() {
@@ -12,7 +12,7 @@ fn a_region_grows_and_shrinks_and_no_key_is_lost() {
     let mut keys = labels(&region);
     for hsms in [3, 7, 3] {
         let output = region.resize(hsms);
-        assert!(output.contains("Verified OK"), "{output}");
+        assert!(output.contains(message("UP_HAS_SIGNED")), "{output}");
         let found = region.hsms();
         assert_eq!(found.len(), hsms);
         region.wait_until_equal();
@@ -40,7 +40,7 @@ fn an_up_that_is_killed_anywhere_is_finished_by_the_next() {
             up_killed_after(&region, hsms, lines);
         }
         let output = region.resize(hsms);
-        assert!(output.contains("Verified OK"), "{output}");
+        assert!(output.contains(message("UP_HAS_SIGNED")), "{output}");
         assert_eq!(region.hsms().len(), hsms);
         region.wait_until_equal();
         assert_eq!(labels(&region), keys);
@@ -92,7 +92,7 @@ fn a_whole_region_moves_to_other_addresses_and_no_key_is_lost() {
         let (_, rest) = region.address["127.".len()..].split_once('.').expect("four numbers");
         region.address = format!("127.6.{rest}");
         let output = region.start();
-        assert!(output.contains("Verified OK"), "{output}");
+        assert!(output.contains(message("UP_HAS_SIGNED")), "{output}");
         region.wait_until_equal();
         assert_eq!(labels(&region), keys);
         assert!(region.hsms().iter().all(|hsm| {
@@ -236,7 +236,7 @@ fn up_in_foreground(region: &Region) -> (Child, Lines<BufReader<ChildStdout>>) {
     let mut child =
         up.into_command().stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("up");
     let mut output = BufReader::new(child.stdout.take().expect("a pipe")).lines();
-    let ready = output.by_ref().map_while(Result::ok).any(|line| line.contains("Ready after"));
+    let ready = output.by_ref().map_while(Result::ok).any(|line| line.contains(message("READY")));
     assert!(ready, "it came up");
     (child, output)
 }

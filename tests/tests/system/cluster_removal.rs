@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use strongroom_tests::{Load, Region, command_line, kill_hard, logged_in, program, spawn};
+use strongroom_tests::{Load, Region, command_line, kill_hard, logged_in, message, program, spawn};
 
 /// `strongroom`'s exit status after it has destroyed its secrets.
 const ZEROISED: i32 = 3;
@@ -26,7 +26,10 @@ fn an_hsm_destroys_its_secrets_on_its_provisioners_word_and_on_no_others() {
     assert!(folder.join("secrets.sealed").exists());
 
     let output = region.strongroom("zeroise").arg(&id).text();
-    assert!(output.contains("destroyed its secrets") && output.contains("replace"), "{output}");
+    assert!(
+        output.contains(message("SECRETS_DESTROYED")) && output.contains("replace"),
+        "{output}"
+    );
     nothing_opens(&folder);
     assert_eq!(spawn(&command).wait().expect("its end").code(), Some(ZEROISED));
     region.wait_until("the others go on", |hsms| {
@@ -42,8 +45,8 @@ fn an_hsm_destroys_its_secrets_on_its_provisioners_word_and_on_no_others() {
     let refused = alone.strongroom("zeroise").arg(alone.id_of(0)).fails();
     assert!(refused.contains("--force"), "{refused}");
     let refused = alone.strongroom("leave").arg(alone.id_of(0)).fails();
-    assert!(refused.contains("last HSM"), "{refused}");
-    assert!(alone.start().contains("Verified OK"), "what was refused changes nothing");
+    assert!(refused.contains(message("LAST_HSM")), "{refused}");
+    assert!(alone.start().contains(message("UP_HAS_SIGNED")), "what was refused changes nothing");
     alone.strongroom("zeroise").arg(alone.id_of(0)).arg("--force").ok();
     nothing_opens(&alone.folder_of(0));
 }
@@ -60,10 +63,10 @@ fn an_old_copy_of_an_hsm_that_has_left_destroys_itself_where_the_cluster_hears_o
     program("cp").arg("-a").arg(&folder).arg(&stolen).ok();
 
     let output = region.strongroom("leave").arg(&id).text();
-    assert!(output.contains("destroyed its secrets"), "{output}");
+    assert!(output.contains(message("SECRETS_DESTROYED")), "{output}");
     assert!(!folder.exists());
     let output = region.resize(2);
-    assert!(output.contains("Verified OK"), "{output}");
+    assert!(output.contains(message("UP_HAS_SIGNED")), "{output}");
     region.wait_until_equal();
     assert_eq!(region.hsms().len(), 2);
     assert_eq!(region.status()["generation"], 1, "it left a receipt");
@@ -118,7 +121,7 @@ fn healthy_hsm_stays_while_the_others_need_it() {
         region.strongroom("leave").arg(&down).arg("--force").ok();
     }
     assert_eq!(region.status()["generation"], 2);
-    assert!(region.strongroom("up").text().contains("Verified OK"));
+    assert!(region.strongroom("up").text().contains(message("UP_HAS_SIGNED")));
 }
 
 /// Does something with another provisioner's key than the HSMs were started with.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use cryptoki_sys::CKM_ECDSA;
 use serde_json::Value;
-use strongroom_tests::{Load, Region, command_line, kill_hard, logged_in, stop};
+use strongroom_tests::{Load, Region, command_line, kill_hard, logged_in, message, stop};
 
 #[test]
 fn programs_go_on_over_a_new_key_of_the_cluster_and_refuse_the_lost_hsm() {
@@ -24,12 +24,12 @@ fn programs_go_on_over_a_new_key_of_the_cluster_and_refuse_the_lost_hsm() {
     let (lost, stolen) = (1, region.scratch.file("stolen"));
     let folder = region.folder_of(lost);
     let command = command_line(region.process_of(lost));
-    let report = Load::on(&module).with_short_rounds().run(|load| {
+    let report = Load::on(&module).run(|load| {
         let id = id_of(&region, lost);
         kill_hard(region.process_of(lost));
         std::fs::rename(&folder, &stolen).expect("its folder is carried away");
         region.strongroom("replace").arg(&id).ok();
-        assert!(region.start().contains("Verified OK"));
+        assert!(region.start().contains(message("UP_HAS_SIGNED")));
         region.wait_until_equal();
         assert_eq!(region.status()["generation"], 2);
         // No connection is left that was made before.
@@ -48,7 +48,7 @@ fn programs_go_on_over_a_new_key_of_the_cluster_and_refuse_the_lost_hsm() {
     let mut thief = start(&command, &folder, &stolen);
     listens(&region.address_of(lost));
     let output = region.program("cloudhsm-cli").args(["cluster", "hsm-info"]).fails();
-    assert!(output.contains("pinned key"), "{output}");
+    assert!(output.contains(message("PINNED_KEY")), "{output}");
     sign().expect_err("no HSM that is to be trusted runs");
     stop(thief.id());
     thief.wait().expect("its end");

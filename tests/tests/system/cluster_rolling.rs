@@ -3,10 +3,11 @@
 use strongroom_tests::{Load, Region, logged_in, stop};
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn nobody_notices_a_rolling_restart() {
     let region = Region::cluster("rolling", 3);
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
-    let report = Load::on(&module).with_short_rounds().run(|load| {
+    let report = Load::on(&module).run(|load| {
         for round in 0..2 {
             for hsm in 0..3 {
                 stop(region.process_of(hsm));

@@ -6,7 +6,9 @@ use std::path::Path;
 use std::process::Child;
 
 use rusqlite::Connection;
-use strongroom_tests::{Program, Region, command_line, kill_hard, spawn};
+use strongroom_tests::{ByHand, Load, Program, Region, command_line, kill_hard, logged_in, spawn};
+
+use crate::slow_machines::SlowDisk;
 
 /// `strongroom`'s exit status after it has destroyed its secrets.
 const ZEROISED: i32 = 3;
@@ -78,6 +80,32 @@ fn damage(path: &Path) {
 }
 
 /// Starts an HSM as it was started before, with a tamper input.
+/// The node needs its secrets for each write, so it fails while they are still being destroyed on disk.
+#[test]
+fn tamper_input_destroys_the_secrets_on_a_slow_disk_during_changes() {
+    let region = Region::cluster("tamper-slow", 3);
+    let victim = (region.leader() + 1) % 3;
+    let (folder, disk) = (region.folder_of(victim), SlowDisk::new(0));
+    let command = command_line(region.process_of(victim));
+    kill_hard(region.process_of(victim));
+    let switch = region.scratch.write("switch", "0\n");
+    let hsm = disk.wrapper().args(command).arg("--tamper-input").arg(&switch);
+    let mut hsm = ByHand(hsm.into_command().spawn().expect("an HSM"));
+    region.wait_until_equal();
+
+    let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
+    let report = Load::on(&module).run(|_| {
+        disk.set_sync_ms(200);
+        std::fs::write(&switch, "1\n").expect("the case is opened");
+        assert_eq!(hsm.0.wait().expect("its end").code(), Some(ZEROISED));
+    });
+    for gone in ["secrets.sealed", "seal.key"] {
+        assert!(!folder.join(gone).exists(), "{gone}");
+    }
+    report.assert_nobody_noticed();
+    module.finalize().expect("C_Finalize");
+}
+
 fn start(command: &[String], input: &Path) -> Child {
     let input = ["--tamper-input".to_owned(), input.display().to_string()];
     spawn(&[command, &input].concat())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use strongroom_seal::FileSeal;
 use strongroom_store::{DataDirectory, RootSecrets};
-use strongroom_tests::{Load, Region, kill_hard, logged_in, stop};
+use strongroom_tests::{Load, Region, kill_hard, logged_in, message, stop};
 
 const WITNESS: usize = 2;
 
@@ -51,7 +51,7 @@ fn two_hsms_and_a_witness_lose_one_hsm_and_nothing_else() {
     region.wait_until_equal();
     // With three HSMs it has no more to do.
     let output = region.resize(3);
-    assert!(output.contains("Verified OK"), "{output}");
+    assert!(output.contains(message("UP_HAS_SIGNED")), "{output}");
     region.wait_until_equal();
     assert!(region.hsms().iter().all(|hsm| hsm["role"] != "witness"));
     assert!(!folder.exists());

@@ -11,7 +11,6 @@ use crate::control::python;
 pub(crate) fn run_with(name: &str, more: impl FnOnce(Program) -> Program) {
     let scratch = Scratch::new(name);
     let output = more(program(python().to_str().expect("a path")))
-        .arg("-B")
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("clients/containers/{name}.py")))
         .env("STRONGROOM", release().join("strongroom"))
         .env("WORK_DIR", scratch.path())

@@ -42,7 +42,6 @@ fn run_with(name: &str, more: impl FnOnce(Program) -> Program) -> String {
         .env("STRONGROOM", release().join("strongroom"))
         .env("REGION_DIR", scratch.path())
         .env("SUBNETS", subnets.join(","))
-        .env("PYTHONDONTWRITEBYTECODE", "1")
         .env("KEYS", if full() { "10000" } else { "200" })
         .text()
 }
@@ -95,11 +94,13 @@ fn every_reader_takes_a_file_in_each_form_that_people_save() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn certificates_warn_before_they_expire_and_are_renewed_on_a_running_cluster() {
     assert!(run("certificates").contains("certificates: done"));
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn awss_cli_does_every_operation_and_tells_each_error_that_is_declared() {
     assert!(run("cli").contains("cli: all 18"));
 }
@@ -110,6 +111,7 @@ fn a_cluster_outlives_its_control_plane_its_hsms_and_a_time_without_any() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn the_operators_commands_work_on_a_control_plane_as_on_up_and_agree_with_the_api() {
     assert!(run("commands").contains("commands: done"));
 }
@@ -133,8 +135,7 @@ fn hsms_on_other_machines_outlive_control_plane_and_agents_and_a_lost_one_is_rep
 #[test]
 #[ignore = "needs root for a network namespace: cargo xtask test --full --system"]
 fn agents_and_control_planes_of_0_2_0_and_of_today_work_together() {
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = crate::released::released_program("0.2.0", &scratch) else { return };
+    let Some(old) = crate::released::released_program("0.2.0") else { return };
     let output = run_with("released_hosts", |program| program.env("RELEASED", &old));
     assert!(output.contains("released_hosts: done"));
 }
@@ -183,6 +184,7 @@ fn a_backup_comes_to_another_region_once_and_is_restored_only_as_it_was_made() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn backups_lie_in_s3_and_come_from_there_where_the_disk_has_lost_them() {
     let server = strongroom_tests::moto_server();
     assert!(run_with("s3", |program| program.env("S3", &server)).contains("s3: done"));
@@ -200,6 +202,7 @@ fn the_same_tests_pass_with_the_state_in_postgresql() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn a_collector_is_told_what_is_measured() {
     let packages = ["opentelemetry-proto==1.46.2"];
     let python = python_with(&kept("opentelemetry-proto-1.46.2"), &packages);

@@ -24,19 +24,18 @@ fn run(name: &str, more: impl FnOnce(Program) -> Program) {
         .env("PATH", path_with(&[strongroom.clone(), programs.join("bin/helm")]))
         .env("STRONGROOM", strongroom)
         .env("WORK_DIR", scratch.path())
-        .env("PYTHONDONTWRITEBYTECODE", "1")
         .text();
     assert!(output.contains(&format!("{name}: done")), "{output}");
 }
 
 #[test]
-#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+#[ignore = "a long form that needs micromamba, and root for namespaces: cargo xtask test --full --system"]
 fn chart_refuses_mistakes_passes_pod_security_and_keeps_its_token() {
     run("chart", |script| script.env("VERSION", env!("CARGO_PKG_VERSION")));
 }
 
 #[test]
-#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+#[ignore = "a long form that needs micromamba, and root for namespaces: cargo xtask test --full --system"]
 fn pods_become_a_cluster_that_survives_upgrades_and_new_addresses() {
     run("cluster", |script| script.env("S3", moto_server()));
 }

@@ -3,15 +3,12 @@
 
 use std::path::Path;
 
-use strongroom_tests::{
-    LocalToken, Program, Region, Scratch, USER_PIN, debian_file, kept, python_with, release,
-};
+use strongroom_tests::{LocalToken, Program, Region, Scratch, USER_PIN, debian_file, release};
 
 fn run(script: &str, in_target: impl FnOnce(&str) -> Program) {
-    let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
+    let python = crate::servers::python();
     let scratch = Scratch::new(script);
     in_target(python.to_str().expect("a path"))
-        .arg("-B")
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/import").join(script))
         .env("PATH", format!("{}:{}", release().display(), std::env::var("PATH").expect("a path")))
         .env("SOFTHSM2_MODULE", debian_file("/usr/lib/softhsm/libsofthsm2.so"))
@@ -34,6 +31,7 @@ fn a_softhsm2_store_moves_into_a_local_token() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn key_files_of_openssl_ssh_keygen_keytool_and_certtool_are_imported() {
     let token = LocalToken::initialised("key-formats");
     run("formats.py", |python| token.program(python).env("CLOUDHSM_PIN", USER_PIN));

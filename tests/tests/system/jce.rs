@@ -17,6 +17,7 @@ fn java_programs_use_the_cluster_and_do_not_notice_that_an_hsm_dies() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn java_programs_use_a_token() {
     use_locally(&LocalToken::initialised("jce-token"));
 }
@@ -39,6 +40,7 @@ fn use_locally(token: &LocalToken) {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn the_examples_do_what_they_say() {
     let (region, other) = (Region::up("jce-examples"), Region::up("jce-other"));
     let start = |name: &str| region.program(name);

@@ -25,7 +25,7 @@ fn ml_kem_works_on_the_system_jdk() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
 fn ml_kem_agrees_with_jdk_25() {
     let java = conda("openjdk-25", &["openjdk=25"]).join("bin/java");
     let region = Region::up("jce-kem-25");
@@ -33,7 +33,7 @@ fn ml_kem_agrees_with_jdk_25() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
 fn provider_works_without_the_kem_api() {
     let java = conda("openjdk-17.0.11", &["openjdk=17.0.11"]).join("bin/java");
     let region = Region::up("jce-no-kem");

@@ -9,15 +9,12 @@ use strongroom_tests::{
 };
 
 use crate::released::released_program;
+use crate::servers::python;
 
 const PYKMIP: &str = "pykmip==0.11.0";
 
 fn clients() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/kmip")
-}
-
-fn python() -> PathBuf {
-    python_with(&kept("pykmip-0.11.0"), &[PYKMIP])
 }
 
 fn with_gateway(mut region: Region) -> Region {
@@ -32,7 +29,6 @@ fn script_with(python: &Path, region: &Region, name: &str) -> Program {
         .env("PATH", path)
         .env("PYTHONPATH", clients().parent().unwrap())
         .dir(region.scratch.path())
-        .arg("-B")
         .arg(clients().join(name))
 }
 
@@ -50,6 +46,7 @@ fn pykmip_works_in_every_version_on_three_hsms() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn sequences_of_imitated_clients_work() {
     script(&with_gateway(Region::up("kmip-sequences")), "sequences.py").ok();
 }
@@ -60,6 +57,7 @@ fn recorded_requests_of_real_libraries_work() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn products_get_their_settings_and_defaults() {
     script(&with_gateway(Region::up("kmip-products")), "products.py").ok();
 }
@@ -70,6 +68,7 @@ fn certificates_opaque_objects_and_derived_keys_work() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn appliances_connect_and_refusals_are_logged() {
     script(&with_gateway(Region::up("kmip-appliances")), "appliances.py")
         .arg(unused_address())
@@ -86,7 +85,10 @@ fn idle_connection_of_a_client_stays_open() {
 #[ignore = "a long form: cargo xtask test --full"]
 fn pykmips_integration_tests_pass() {
     let python = python_with(&kept("kmip-suite"), &[PYKMIP, "pytest==9.2.0", "testtools==2.9.2"]);
-    script_with(&python, &with_gateway(Region::up("kmip-suite")), "pykmip_suite.py").ok();
+    let region = with_gateway(Region::up("kmip-suite"));
+    script_with(&python, &region, "pykmip_suite.py")
+        .env("PIP", strongroom_tests::shared_pip())
+        .ok();
 }
 
 #[test]
@@ -139,6 +141,7 @@ fn takes_tls_1_2(address: &str) -> bool {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn no_other_port_has_gained_tls_1_2() {
     let accepted = |region: &Region| {
         let hsm = [2223, 2224, 2225].map(|port| format!("{}:{port}", region.address));
@@ -152,8 +155,7 @@ fn no_other_port_has_gained_tls_1_2() {
     assert!(takes_tls_1_2(today.variable("STRONGROOM_KMIP")));
     assert_eq!(accepted(&today), [false, false, false, true]);
 
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.2.0", &scratch) else { return };
+    let Some(old) = released_program("0.2.0") else { return };
     let mut released = Region::made_by(&old, "kmip-tls-released", 1);
     released.has_kms = true;
     released.start_with(program(&old));
@@ -164,7 +166,7 @@ fn no_other_port_has_gained_tls_1_2() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
 fn mongodb_encrypts_fields_in_both_modes() {
     let region = with_gateway(Region::up("kmip-mongodb"));
     let python = python_with(&kept("kmip-mongodb"), &[PYKMIP, "pymongo[encryption]==4.20.0"]);

@@ -16,6 +16,9 @@ pub(crate) const PAGES: [&str; 6] =
     ["kms", "envelope", "xks", "kms-clients", "kms-kubernetes", "kms-emulator"];
 
 const ENCRYPTION_SDK: &str = "aws-encryption-sdk==4.0.7";
+const PACKAGES: [&str; 5] =
+    ["boto3==1.45.8", "pytest==9.2.0", "cryptography==50.0.2", ENCRYPTION_SDK, "six==1.17.0"];
+const NEED_LARGE_PACKAGES: [&str; 2] = ["kubernetes", "multi_region"];
 
 /// Part of the name of the one test in `test_gateways.py` that needs root.
 const READS_MEMORY: &str = "nothing_keeps_a_plaintext";
@@ -32,11 +35,13 @@ fn a_cluster_in_fips_mode_serves_all_that_the_mode_allows() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn a_kms_emulator_takes_any_credentials_and_a_seed_file() {
     pytest(&Region::kms_emulator("kms-emulator"), &["emulator", "emulator_compatibility"]);
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn boto3_assumes_a_kms_role_with_a_web_identity() {
     pytest(&Region::with_kms("kms-roles", 1), &["roles"]);
 }
@@ -60,6 +65,7 @@ fn a_gateway_records_each_use_and_keeps_no_plaintext() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn kubernetes_and_awss_kms_are_served_while_hsms_are_killed() {
     pytest(&Region::with_kms("xks", 3), &["kubernetes", "xks"]);
 }
@@ -70,6 +76,7 @@ fn accounts_outlast_restores_and_months_without_a_gateway() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn an_emulator_has_multi_region_keys_and_aws_managed_keys() {
     pytest(&Region::kms_emulator("multi-region"), &["multi_region"]);
 }
@@ -112,7 +119,7 @@ fn the_commands_of_the_pages_on_kms_work() {
 }
 
 #[test]
-#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+#[ignore = "a long form that needs micromamba, and root for namespaces: cargo xtask test --full --system"]
 fn sops_cosign_terraform_java_and_kubernetes_work_as_the_manual_says() {
     let packages = [
         "go-sops=3.13.1",
@@ -132,7 +139,9 @@ fn sops_cosign_terraform_java_and_kubernetes_work_as_the_manual_says() {
 }
 
 fn pytest(region: &Region, names: &[&str]) {
-    run_pytest(region.program(python().to_str().expect("a path")), names);
+    let is_large = names.iter().any(|name| NEED_LARGE_PACKAGES.contains(name));
+    let python = if is_large { python_with_large_packages() } else { python() };
+    run_pytest(region.program(python.to_str().expect("a path")), names);
 }
 
 fn pytest_matching(region: &Region, names: &[&str], expression: &str) {
@@ -144,8 +153,11 @@ fn run_pytest(python_program: Program, names: &[&str]) {
     let scratch = Scratch::new("pytest");
     without_aws(python_program)
         .without("STRONGROOM_NO_KMS")
-        .env("PATH", path_with(&[release().join("strongroom"), python()]))
-        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .env(
+            "PATH",
+            path_with(&[release().join("strongroom"), python_and(&[]).with_file_name("aws")]),
+        )
+        .env("PYTHONPATH", clients().parent().expect("tests/clients"))
         .dir(scratch.path())
         .args(["-m", "pytest", "-xq", "--tb=short", "-p", "no:cacheprovider"])
         .args(names.iter().map(|name| clients().join(format!("test_{name}.py"))))
@@ -153,20 +165,15 @@ fn run_pytest(python_program: Program, names: &[&str]) {
 }
 
 /// Its botocore is newer than that of the other tests: older models of KMS lack ML-KEM.
-fn python() -> PathBuf {
-    python_with(
-        &kept("kms-boto3-1.45.8"),
-        &[
-            "awscli==1.46.3",
-            "boto3==1.45.8",
-            "aws-cryptographic-material-providers==1.11.3",
-            "pytest==9.2.0",
-            "cryptography==50.0.2",
-            ENCRYPTION_SDK,
-            "grpcio==1.86.1",
-            "protobuf==7.37.1",
-        ],
-    )
+pub(crate) fn python() -> PathBuf {
+    python_with(&kept("kms-small-1.45.8"), &PACKAGES)
+}
+
+/// The same with the large packages that only [`NEED_LARGE_PACKAGES`] import.
+fn python_with_large_packages() -> PathBuf {
+    let large =
+        ["aws-cryptographic-material-providers==1.11.3", "grpcio==1.86.1", "protobuf==7.37.1"];
+    python_with(&kept("kms-large-1.45.8"), &[PACKAGES.as_slice(), &large].concat())
 }
 
 /// `PATH` with the folders of these programs first.

@@ -109,7 +109,7 @@ fn the_commands_of_all_other_pages_work() {
 }
 
 #[test]
-#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+#[ignore = "a long form that needs micromamba, and root for namespaces: cargo xtask test --full --system"]
 fn terraform_takes_a_cluster_through_its_whole_life() {
     let terraform = conda("terraform", &["terraform"]).join("bin/terraform");
     pages(&Scratch::new("pages"))

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use strongroom_tests::{Region, program};
+use strongroom_tests::{Region, message, program};
 
 #[test]
 fn a_region_comes_up_signs_and_comes_up_again_with_all_keys() {
@@ -12,14 +12,27 @@ fn a_region_comes_up_signs_and_comes_up_again_with_all_keys() {
     assert!(before.len() >= 5, "an AES key and two pairs: {before:?}");
 
     let again = region.start();
-    assert!(again.contains("Verified OK"), "{again}");
+    assert!(again.contains(message("UP_HAS_SIGNED")), "{again}");
     assert_eq!(labels(&region), before, "up on a running region makes nothing anew");
 
     region.strongroom("down").ok();
     region.strongroom("status").arg("--json").output();
     let restarted = region.start();
-    assert!(restarted.contains("Verified OK"), "{restarted}");
+    assert!(restarted.contains(message("UP_HAS_SIGNED")), "{restarted}");
     assert_eq!(labels(&region), before, "a restarted region has all its keys");
+}
+
+#[test]
+fn commands_and_the_slot_say_not_fips_validated() {
+    let region = Region::up("what-it-is");
+    for output in [
+        region.start(),
+        region.strongroom("status").text(),
+        program("strongroom").arg("version").text(),
+        region.pkcs11_tool().arg("--list-slots").text(),
+    ] {
+        assert!(output.contains("not FIPS-validated"), "{output}");
+    }
 }
 
 #[test]
@@ -48,7 +61,7 @@ fn a_region_moves_to_another_address_while_it_is_down() {
     assert!(refused.contains("while it is running on"), "{refused}");
     region.strongroom("down").ok();
     let moved = up().text();
-    assert!(moved.contains(&other) && moved.contains("Verified OK"), "{moved}");
+    assert!(moved.contains(&other) && moved.contains(message("UP_HAS_SIGNED")), "{moved}");
     assert_eq!(labels(&region), keys);
     assert!(region.strongroom("status").text().contains(&other));
 
@@ -57,7 +70,7 @@ fn a_region_moves_to_another_address_while_it_is_down() {
     region.strongroom("down").ok();
     let refused = region.strongroom("up").args(["--address", &taken.address]).fails();
     assert!(refused.contains("choose another address"), "{refused}");
-    assert!(up().text().contains("Verified OK"));
+    assert!(up().text().contains(message("UP_HAS_SIGNED")));
 }
 
 #[test]
@@ -69,7 +82,7 @@ fn a_region_in_fips_mode_keeps_its_rules_and_its_mode() {
     region.pkcs11_tool().args(["--keygen", "--key-type", "AES:32"]).ok();
 
     let refused = region.strongroom("up").args(["--mode", "NON_FIPS"]).fails();
-    assert!(refused.contains("cannot be changed"), "{refused}");
+    assert!(refused.contains(message("CANNOT_BE_CHANGED")), "{refused}");
     region.strongroom("down").ok();
     region.start();
     assert!(!mechanisms().contains("CHACHA20"));

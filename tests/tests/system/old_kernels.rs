@@ -1,22 +1,22 @@
 //! Old kernels and sandboxes, imitated by seccomp filters. The tests in virtual machines boot real ones.
 
 use strongroom_tests::{
-    LocalToken, Program, Region, Scratch, compile, hsm_process, program, program_at, release,
-    run_tests_under, skip,
+    LocalToken, Program, Region, Scratch, compile, hsm_process, message, program, program_at,
+    release, run_tests_under, skip,
 };
 
-/// Tests that cover `up`, both local tokens, PKCS#11 and OpenSSL.
-const SAMPLE: [&str; 6] = [
+/// Tests that cover `up`, a local token and PKCS#11.
+const SAMPLE: [&str; 3] = [
     "cluster_copies::a_lone_hsm_on_an_older_disk_waits_for_a_person",
     "fork::parent_and_children_sign_at_once_over_tls",
     "local::a_killed_hsm_is_started_again_with_all_keys",
+];
+
+/// Longer ones, for the other token, OpenSSL, a cluster's repairs, Java and servers.
+const LONG_SAMPLE: [&str; 6] = [
     "openssl_provider::openssls_commands_work_with_keys_in_the_hsm",
     "salvage::a_damaged_key_costs_a_token_that_key_alone",
     "softhsm2_tokens::slots_configuration_and_softhsm2_util",
-];
-
-/// Longer ones, for a cluster's repairs, Java and servers.
-const LONG_SAMPLE: [&str; 3] = [
     "cluster_repairs::hsms_that_are_repaired_one_after_the_other_end_equal",
     "jce::the_examples_do_what_they_say",
     "servers::servers_restart_back_up_archive_and_serve_kms_and_kmip",
@@ -52,7 +52,7 @@ fn a_region_starts_signs_and_stops_without_newer_system_calls() {
         strongroom().args(["down", "--dir"]).arg(region.dir()).ok();
         assert_eq!(hsm_process(&region.dir()), None, "down without {calls}");
         let output = region.start_with(strongroom());
-        assert!(output.contains("Verified OK"), "up without {calls}: {output}");
+        assert!(output.contains(message("UP_HAS_SIGNED")), "up without {calls}: {output}");
     }
 }
 
@@ -88,6 +88,7 @@ fn run_with_the_calls_of_linux_4_18(tests: &[&str]) {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn cluster_grows_and_shrinks_under_each_landlock_version() {
     let ask = "import ctypes; print(max(0, ctypes.CDLL(None).syscall(444, 0, 0, 1)))";
     let own_version = program("python3").args(["-c", ask]).text().trim().parse().expect("a number");
@@ -106,7 +107,7 @@ fn cluster_grows_and_shrinks_under_each_landlock_version() {
         for hsms in [2, 1] {
             region.set_hsms(hsms);
             let output = region.start_with(kernel().env("STRONGROOM_LOG", "debug"));
-            assert!(output.contains("Verified OK"), "Landlock {version}: {output}");
+            assert!(output.contains(message("UP_HAS_SIGNED")), "Landlock {version}: {output}");
         }
         let log = std::fs::read_to_string(region.folder_of(0).join("hsm.log")).expect("a log");
         let confinement = log.lines().rfind(|line| line.contains("Landlock")).unwrap_or_default();

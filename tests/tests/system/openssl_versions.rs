@@ -25,13 +25,13 @@ fn ml_dsa_signs_or_names_the_openssl_that_it_needs() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
 fn every_key_type_works_on_openssl_3_5() {
     check_every_key_type("3.5");
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
 fn every_key_type_works_on_openssl_4_0() {
     check_every_key_type("4.0");
 }

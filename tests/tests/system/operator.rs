@@ -4,12 +4,12 @@ use std::path::Path;
 
 use strongroom_tests::{Scratch, program_at, release};
 
-use crate::released::released_program;
+use crate::released::{LAST_RELEASE, released_program};
 use crate::servers::python;
 
 fn run(options: &str) {
     let scratch = Scratch::new("operator");
-    let Some(released) = released_program("0.3.0", &scratch) else { return };
+    let Some(released) = released_program(LAST_RELEASE) else { return };
     let output = program_at(&python())
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/operator/run.py"))
         .args(options.split(' '))

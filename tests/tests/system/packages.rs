@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use strongroom_tests::{
-    LocalToken, Network, Program, Scratch, debian_file, kept, program, python_with, release,
-    unused_address,
+    LocalToken, Network, Program, Scratch, debian_file, kept, message, program, python_with,
+    release, unused_address,
 };
 
 /// The end of the container image's name.
@@ -57,7 +57,7 @@ fn what_is_unpacked_runs_a_region_wherever_it_lies() {
             .env("CLOUDHSM_PIN", pin(&environment))
             .output();
         packed(&tree, "strongroom").args(["down", "--dir"]).arg(&dir).ok();
-        assert!(output.contains("Verified OK"), "{output}");
+        assert!(output.contains(message("UP_HAS_SIGNED")), "{output}");
         let module = tree.join("lib/strongroom/libstrongroom_pkcs11.so");
         assert!(environment.contains(&module.display().to_string()), "{environment}");
         assert!(keys.status.success(), "{keys:?}");
@@ -123,6 +123,7 @@ fn assert_completions(tree: &Path) {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn each_package_has_an_sbom_that_agrees_with_cargo_lock() {
     let scratch = Scratch::new("sbom");
     let unpack = "own() { tar -xO --wildcards '*/sbom.cdx.json' \"$@\"; }
@@ -178,7 +179,7 @@ fn the_image_runs_in_podman() {
 }
 
 #[test]
-#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+#[ignore = "a long form that needs micromamba, and root for namespaces: cargo xtask test --full --system"]
 fn compose_makes_a_cluster_of_three_servers_once() {
     let compose = strongroom_tests::conda("docker-compose", &["docker-compose"]);
     crate::manual::pages(&Scratch::new("pages"))
@@ -214,7 +215,7 @@ fn the_program_alone_runs_a_region_and_gives_programs_their_module() {
         .args(["sh", &environment])
         .output();
     strongroom("down").ok();
-    assert!(output.contains("Verified OK"), "{output}");
+    assert!(output.contains(message("UP_HAS_SIGNED")), "{output}");
     let module = scratch.file("region/lib/libstrongroom_pkcs11.so");
     assert!(environment.contains(&module.display().to_string()), "{environment}");
     assert!(String::from_utf8_lossy(&listed.stdout).contains("Private Key Object"), "{listed:?}");

@@ -39,6 +39,7 @@ fn a_token_seals_although_another_reader_holds_an_unknown_card() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn s3_over_https_takes_key_endpoint_and_ca_from_a_profile() {
     let region = Region::up("s3-profile");
     let scratch = &region.scratch;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use strongroom_tests::{Region, kill_hard, program, unused_address};
+use strongroom_tests::{Region, kill_hard, message, program, unused_address};
 
 #[test]
 fn a_region_that_has_moved_opens_its_older_backups() {
@@ -97,7 +97,7 @@ fn a_secret_that_is_missing_is_named_and_not_made_anew() {
         assert!(!made_anew, "{name} was made anew");
         assert!(output.contains("missing") || output.contains(name), "{name}: {output}");
     }
-    assert!(region.start().contains("Verified OK"));
+    assert!(region.start().contains(message("UP_HAS_SIGNED")));
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn what_the_owner_has_deleted_does_not_come_back() {
     for (kind, id) in [("secrkey", "01"), ("privkey", "02"), ("pubkey", "02"), ("privkey", "03")] {
         region.pkcs11_tool().args(["--delete-object", "--type", kind, "--id", id]).ok();
     }
-    assert!(region.start().contains("Verified OK"));
+    assert!(region.start().contains(message("UP_HAS_SIGNED")));
     assert_eq!(region.labels(), ["example-p-256"], "the public key alone");
     region.pkcs11_tool().args(["--delete-object", "--type", "pubkey", "--id", "03"]).ok();
     region.admin("user delete --username crypto_user --role crypto-user").ok();

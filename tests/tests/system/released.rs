@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use strongroom_tests::{
     ByHand, Load, Program, Region, Scratch, alone_in, free_port, full, hsm_process, kept,
-    logged_in, program, release, skip, stop,
+    logged_in, message, program, release, skip, stop,
 };
 
 const TODAY: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", LAST_RELEASE];
+pub(crate) const LAST_RELEASE: &str = "0.4.0";
 const BRAINPOOL_PAIR: [&str; 3] = ["--keypairgen", "--key-type", "EC:brainpoolP256r1"];
 
 #[test]
@@ -30,11 +32,24 @@ fn data_stored_by_0_3_0_opens_whole() {
 }
 
 #[test]
+fn data_stored_by_0_4_0_opens_whole() {
+    stored_data_opens("0.4.0");
+}
+
+#[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn servers_stored_by_0_3_0_open_whole() {
-    let _alone = alone_in(&kept("released-addresses"));
-    let arguments = ["check".into(), release(), folder().join("0.3.0")];
-    let output = run_script("stored_servers.py", arguments);
-    assert!(output.contains("as stored"), "{output}");
+    stored_servers_open("stored_servers.py", "0.3.0");
+}
+
+#[test]
+fn servers_stored_by_0_4_0_open_whole() {
+    stored_servers_open("stored_servers.py", "0.4.0");
+}
+
+#[test]
+fn seal_shares_and_credentials_stored_by_0_4_0_open_whole() {
+    stored_servers_open("stored_people.py", "0.4.0");
 }
 
 #[test]
@@ -53,10 +68,14 @@ fn no_name_of_0_3_0_is_gone() {
 }
 
 #[test]
+fn no_name_of_0_4_0_is_gone() {
+    names_are_kept("0.4.0");
+}
+
+#[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn hsms_of_0_1_0_and_of_today_are_one_cluster_both_ways() {
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.1.0", &scratch) else { return };
+    let Some(old) = released_program("0.1.0") else { return };
     let mut region = Region::made_by(&old, "released", 3);
     region.has_kms = true;
     let serial_number = region.id_of(0);
@@ -72,7 +91,7 @@ fn hsms_of_0_1_0_and_of_today_are_one_cluster_both_ways() {
     region.strongroom("replace").arg(&serial_number).ok();
     let started = region.start();
     assert!(
-        started.contains("Verified OK") && started.contains("the KMS API listens"),
+        started.contains(message("UP_HAS_SIGNED")) && started.contains("the KMS API listens"),
         "{started}"
     );
     let tokens = region.pkcs11_tool().arg("--list-token-slots").text();
@@ -87,12 +106,11 @@ fn hsms_of_0_1_0_and_of_today_are_one_cluster_both_ways() {
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn hsms_of_0_2_0_and_of_today_are_one_cluster_both_ways() {
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.2.0", &scratch) else { return };
+    let Some(old) = released_program("0.2.0") else { return };
     let mut region = Region::made_by(&old, "released", 3);
     region.has_kms = true;
     upgrade_and_roll_back(&region, &old, "0.2.0", |output| {
-        assert!(output.contains("Verified OK"), "{output}");
+        assert!(output.contains(message("UP_HAS_SIGNED")), "{output}");
         // Whichever HSM answers, none makes a key that the older ones could not read.
         region.pkcs11_tool().args(BRAINPOOL_PAIR).fails();
     });
@@ -100,34 +118,37 @@ fn hsms_of_0_2_0_and_of_today_are_one_cluster_both_ways() {
     region.pkcs11_tool().args(BRAINPOOL_PAIR).ok();
     let started = region.start();
     assert!(
-        started.contains("Verified OK") && started.contains("the KMS API listens"),
+        started.contains(message("UP_HAS_SIGNED")) && started.contains("the KMS API listens"),
         "{started}"
     );
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn hsms_of_0_3_0_and_of_today_are_one_cluster_both_ways() {
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.3.0", &scratch) else { return };
-    let mut region = Region::made_by(&old, "released", 3);
-    region.has_kms = true;
-    upgrade_and_roll_back(&region, &old, "0.3.0", |output| {
-        assert!(output.contains("Verified OK"), "{output}");
-    });
-    upgrade_for_good(&region, "0.3.0");
+    hsms_are_one_cluster("0.3.0");
 }
 
 #[test]
+fn hsms_of_0_4_0_and_of_today_are_one_cluster_both_ways() {
+    hsms_are_one_cluster("0.4.0");
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn servers_of_0_3_0_and_of_today_are_one_cluster_both_ways() {
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.3.0", &scratch) else { return };
-    crate::servers::run_with("mixed_versions", |script| script.env("RELEASED_PROGRAM", old));
+    servers_are_one_cluster("0.3.0");
 }
 
 #[test]
+fn servers_of_0_4_0_and_of_today_are_one_cluster_both_ways() {
+    servers_are_one_cluster("0.4.0");
+}
+
+#[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn policies_that_0_2_0_accepted_stay_in_force_and_are_listed() {
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.2.0", &scratch) else { return };
+    let Some(old) = released_program("0.2.0") else { return };
     let mut region = Region::made_by(&old, "released-policies", 1);
     region.has_kms = true;
     region.start_with(program(&old));
@@ -154,7 +175,9 @@ fn policies_that_0_2_0_accepted_stay_in_force_and_are_listed() {
     let finding = |key: &Value| listed.iter().find(|it| it["KeyArn"] == *key).expect("listed");
     assert!(finding(&refused)["WouldBeRefused"].to_string().contains("OverlyPermissive"));
     assert!(finding(&changed)["MeaningChanged"].to_string().contains("kms:KeyOrigin"));
-    region.wait_until("the gateway warns", |_| region.warnings().contains("check-policies"));
+    region.wait_until("the gateway warns", |_| {
+        region.problems("kms-policy-invalid").contains("check-policies")
+    });
 
     for key in [&refused, &changed] {
         call_kms(&region, "Encrypt", &json!({ "KeyId": key, "Plaintext": "AAAA" }));
@@ -166,8 +189,7 @@ fn policies_that_0_2_0_accepted_stay_in_force_and_are_listed() {
 
 #[test]
 fn a_gateway_of_0_2_0_allows_nothing_by_a_grant_with_a_source() {
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.2.0", &scratch) else { return };
+    let Some(old) = released_program("0.2.0") else { return };
     let region = Region::with_kms("released-grants", 1);
     let address = format!("127.0.0.1:{}", free_port());
     let gateway = region.program(&old).args(["kms", "--listen", &address]);
@@ -226,6 +248,28 @@ fn stored_data_opens(version: &str) {
     assert!(output.contains("as stored"), "{output}");
 }
 
+fn stored_servers_open(script: &str, version: &str) {
+    // All releases have the same fixed addresses, but each script has its own.
+    let _alone = alone_in(&kept(&format!("released-addresses-{script}")));
+    let output = run_script(script, ["check".into(), release(), folder().join(version)]);
+    assert!(output.contains("as stored"), "{output}");
+}
+
+fn hsms_are_one_cluster(version: &str) {
+    let Some(old) = released_program(version) else { return };
+    let mut region = Region::made_by(&old, "released", 3);
+    region.has_kms = true;
+    upgrade_and_roll_back(&region, &old, version, |output| {
+        assert!(output.contains(message("UP_HAS_SIGNED")), "{output}");
+    });
+    upgrade_for_good(&region, version);
+}
+
+fn servers_are_one_cluster(version: &str) {
+    let Some(old) = released_program(version) else { return };
+    crate::servers::run_with("mixed_versions", |script| script.env("RELEASED_PROGRAM", old));
+}
+
 fn names_are_kept(version: &str) {
     let output = run_script("surface.py", [release(), folder().join(version).join("surface.txt")]);
     assert!(output.starts_with("0 of "), "{output}");
@@ -238,7 +282,7 @@ fn upgrade_and_roll_back(region: &Region, old: &str, version: &str, check_up: im
         .env("STRONGROOM_PKCS11", release().join("libstrongroom_pkcs11.so"))
         .ok();
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
-    let report = Load::on(&module).with_short_rounds().run(|load| {
+    let report = Load::on(&module).run(|load| {
         let mut expected = [version; 3];
         for target in [TODAY, version] {
             for hsm in 0..3 {
@@ -266,7 +310,7 @@ fn assert_versions(region: &Region, expected: &[&str; 3]) {
     assert_eq!(shown, expected);
     let doctor = region.program("strongroom").arg("doctor").output();
     let doctor = String::from_utf8_lossy(&doctor.stdout);
-    for version in ["0.1.0", "0.2.0", "0.3.0", TODAY] {
+    for version in RELEASES.into_iter().chain([TODAY]) {
         let is_named = doctor.contains(&format!("HSM {version},"));
         assert_eq!(is_named, expected.contains(&version), "{version}: {doctor}");
     }
@@ -289,7 +333,6 @@ fn run_script(script: &str, arguments: impl IntoIterator<Item = PathBuf>) -> Str
     let scratch = Scratch::new("released");
     let output = program(python.to_str().expect("a path"))
         .env("TMPDIR", scratch.path())
-        .arg("-B")
         .arg(folder().join(script))
         .args(arguments)
         .output();
@@ -303,12 +346,11 @@ fn run_script(script: &str, arguments: impl IntoIterator<Item = PathBuf>) -> Str
 
 /// The path of a release's `strongroom`: unpacked from `../shared/released`, or built from its commit in the long form.
 /// `None` if the test is skipped.
-pub(crate) fn released_program(version: &str, scratch: &Scratch) -> Option<String> {
+pub(crate) fn released_program(version: &str) -> Option<String> {
     let repository = release().join("../..");
     let archive = repository.join("../shared/released").join(version).join("bin.tar.xz");
     let programs = if archive.exists() && cfg!(target_arch = "x86_64") {
-        program("tar").arg("-C").arg(scratch.path()).arg("-xJf").arg(archive).ok();
-        scratch.file("bin")
+        unpack_release(version, &archive)
     } else if full() {
         build_release(version, &repository)
     } else {
@@ -316,6 +358,17 @@ pub(crate) fn released_program(version: &str, scratch: &Scratch) -> Option<Strin
         return None;
     };
     Some(programs.join("strongroom").to_str().expect("a path").to_owned())
+}
+
+/// Unpacks a release's programs once for all tests, and returns their folder.
+fn unpack_release(version: &str, archive: &Path) -> PathBuf {
+    let folder = kept(&format!("released-programs-{version}"));
+    let (_alone, ready) = (alone_in(&folder), folder.join("ready"));
+    if !ready.exists() {
+        program("tar").arg("-C").arg(&folder).arg("-xJf").arg(archive).ok();
+        std::fs::write(ready, "").expect("a mark");
+    }
+    folder.join("bin")
 }
 
 /// Builds a release's commit, and returns the folder of its programs.

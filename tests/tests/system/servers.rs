@@ -6,7 +6,7 @@ use std::path::Path;
 pub(crate) use strongroom_tests::servers_python as python;
 use strongroom_tests::{Program, Scratch, conda, moto_server, program, servers_script};
 
-use crate::released::released_program;
+use crate::released::{RELEASES, released_program};
 
 fn run(name: &str) {
     run_with(name, |script| script);
@@ -38,19 +38,30 @@ fn seals_are_changed_rotated_and_lost() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn kms_seal_survives_outages_and_refuses_its_own_cluster() {
     run_with("seal_kms", |script| script.env("MOTO", moto_server()));
 }
 
 #[test]
+fn stolen_directory_has_no_secret_and_needs_its_seal() {
+    run("stolen_directory");
+}
+
+#[test]
+fn rotated_kit_ends_the_old_trust_and_keeps_every_key() {
+    run("kit_rotation");
+}
+
+#[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn kit_is_rotated_with_gateways_and_released_clients() {
-    let scratch = Scratch::new("kit-released");
-    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    let Some(old) = released_program("0.3.0") else { return };
     run_with("kit_rotation", |script| script.env("FOUNDER", &old));
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn token_logins_survive_key_rotation_failures_and_a_restore() {
     run("workload_logins");
 }
@@ -68,8 +79,7 @@ fn status_names_the_kind_of_each_fault() {
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn status_names_the_kinds_of_released_servers_too() {
-    let scratch = Scratch::new("kinds-released");
-    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    let Some(old) = released_program("0.3.0") else { return };
     run_with("problem_kinds", |script| script.env("SERVER_PROGRAM", &old));
 }
 
@@ -86,8 +96,7 @@ fn removals_keep_the_keys_and_the_majority() {
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn removals_keep_the_keys_and_the_majority_before_the_level_is_raised() {
-    let scratch = Scratch::new("removals-released");
-    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    let Some(old) = released_program("0.3.0") else { return };
     run_with("removals", |script| script.env("FOUNDER", &old));
     run_with("removals", |script| script.env("FOUNDER", &old).env("SERVER_PROGRAM", &old));
 }
@@ -99,6 +108,7 @@ fn outdated_copy_of_the_directory_is_refused_and_updated() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn servers_restart_back_up_archive_and_serve_kms_and_kmip() {
     run_with("duties", |script| script.env("S3", moto_server()));
 }
@@ -110,11 +120,13 @@ fn servers_move_are_pinned_zeroised_and_given_up() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn servers_and_the_owners_commands_work_with_little_locked_memory() {
     run("locked_memory");
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn unwritable_destinations_are_reported_and_stop_nothing() {
     run_with("destinations", |script| script.env("S3", moto_server()));
 }
@@ -126,6 +138,7 @@ fn read_only_destination_is_reported_with_the_drop_in() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn failed_gateways_are_reported_and_the_printed_cures_work() {
     run("health");
 }
@@ -152,23 +165,20 @@ fn copies_and_successors_do_not_harm_a_live_cluster() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
 fn lost_site_is_restored_from_a_directory() {
     run("site_losses");
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
 fn lost_site_is_restored_from_seaweedfs() {
     let weed = conda("seaweedfs", &["seaweedfs"]).join("bin/weed");
     run_with("site_losses", |script| script.env("WEED", weed));
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
 fn backups_of_another_branch_neither_count_nor_expire() {
-    let scratch = Scratch::new("diverged-released");
-    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    let Some(old) = released_program("0.3.0") else { return };
     run_with("diverged_backups", |script| script.env("RELEASED_PROGRAM", &old));
 }
 
@@ -178,6 +188,7 @@ fn backups_beyond_one_line_are_listed() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn released_clusters_move_onto_servers() {
     run("moving");
 }
@@ -193,7 +204,6 @@ fn a_client_follows_the_successor_key_and_refuses_the_old_one() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
 fn gateways_and_commands_stay_with_their_lineage_and_applications_move() {
     run("lineage_clients");
 }
@@ -201,9 +211,7 @@ fn gateways_and_commands_stay_with_their_lineage_and_applications_move() {
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn released_clients_accept_the_claims_in_a_cluster_certificate() {
-    let versions =
-        ["0.1.0", "0.2.0", "0.3.0"].map(|version| (version, Scratch::new("released-programs")));
-    let programs = versions.iter().map(|(version, scratch)| released_program(version, scratch));
+    let programs = RELEASES.into_iter().map(released_program);
     let Some(programs) = programs.collect::<Option<Vec<_>>>() else { return };
     run_with("successor", |script| script.env("RELEASED_PROGRAMS", programs.join(" ")));
 }

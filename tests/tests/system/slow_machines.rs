@@ -4,37 +4,37 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 use strongroom_tests::{
-    CpuQuota, Load, Program, Region, Scratch, compile, full, kill_hard, logged_in, program_at,
-    release, run_tests_under,
+    CpuQuota, Load, Program, Region, Scratch, compile, full, kill_hard, logged_in, message,
+    program_at, release, run_tests_under,
 };
 
-/// Tests that cover `up` and both local tokens.
+/// Tests that cover both local tokens and a witness. The gate runs the first.
 const SAMPLE: [&str; 3] = [
-    "cluster_witness::two_hsms_and_a_witness_lose_one_hsm_and_nothing_else",
     "local::processes_that_come_at_once_share_one_hsm_and_its_keys",
+    "cluster_witness::two_hsms_and_a_witness_lose_one_hsm_and_nothing_else",
     "softhsm2_tokens::slots_configuration_and_softhsm2_util",
 ];
 
 /// Delays each sync of the programs that it starts.
-struct SlowDisk {
+pub(crate) struct SlowDisk {
     scratch: Scratch,
     interceptor: PathBuf,
 }
 
 impl SlowDisk {
-    fn new(sync_ms: u32) -> Self {
+    pub(crate) fn new(sync_ms: u32) -> Self {
         let scratch = Scratch::new("slow-disk");
         let disk = Self { interceptor: compile("intercept_calls", &scratch), scratch };
         disk.set_sync_ms(sync_ms);
         disk
     }
 
-    fn set_sync_ms(&self, sync_ms: u32) {
+    pub(crate) fn set_sync_ms(&self, sync_ms: u32) {
         self.scratch.write("sync-ms", sync_ms.to_string());
     }
 
     /// Runs the program that the caller adds as an argument.
-    fn wrapper(&self) -> Program {
+    pub(crate) fn wrapper(&self) -> Program {
         program_at(&self.interceptor).arg("sync-delay").arg(self.scratch.file("sync-ms"))
     }
 
@@ -53,7 +53,7 @@ fn serves_under_load(region: &Region) -> bool {
     let before = terms(region);
     assert!(before.iter().all(Value::is_u64), "{before:?}");
     let mut is_kept = false;
-    let report = Load::on(&module).with_short_rounds().run(|load| {
+    let report = Load::on(&module).run(|load| {
         load.everybody_goes_on();
         is_kept = terms(region) == before;
         kill_hard(region.process_of(region.leader()));
@@ -70,19 +70,20 @@ fn cluster_is_created_on_slow_disks_and_keeps_its_leader() {
     let region = Region::started_by(disk.strongroom(), "slow-disks", 3);
     disk.set_sync_ms(500);
     assert!(serves_under_load(&region), "the leader changed: {:?}", terms(&region));
-    assert!(region.warnings().contains("slow disk: a write takes"), "{}", region.warnings());
+    assert!(region.has_problem("disk-slow"), "{}", region.status());
 
     region.strongroom("down").ok();
     let output = region.start_with(disk.strongroom());
-    assert!(output.contains("Verified OK"), "{output}");
+    assert!(output.contains(message("UP_HAS_SIGNED")), "{output}");
     disk.set_sync_ms(0);
     region.wait_until("the warning ends", |_| {
         region.make_key("fast").ok();
-        !region.warnings().contains("slow disk")
+        !region.has_problem("disk-slow")
     });
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn servers_are_set_up_on_slow_disks() {
     let disk = SlowDisk::new(if full() { 500 } else { 100 });
     crate::servers::run_with("slow_disks", |script| {
@@ -95,7 +96,7 @@ fn servers_are_set_up_on_slow_disks() {
 #[test]
 fn sample_of_tests_passes_with_slow_syncs() {
     let disk = SlowDisk::new(if full() { 500 } else { 30 });
-    run_tests_under(disk.wrapper(), &SAMPLE);
+    run_tests_under(disk.wrapper(), if full() { &SAMPLE } else { &SAMPLE[..1] });
 }
 
 #[test]

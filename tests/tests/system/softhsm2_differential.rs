@@ -2,15 +2,14 @@
 
 use std::path::Path;
 
-use strongroom_tests::{Scratch, debian_file, kept, program, python_with, release};
+use strongroom_tests::{Scratch, debian_file, program, release};
 
 /// Runs `steps` random steps for each of `seeds`.
 fn compare(seeds: std::ops::Range<u32>, steps: u32, options: &[&str]) {
-    let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
+    let python = crate::servers::python();
     let scratch = Scratch::new("differential");
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     let output = program(python.to_str().expect("a path"))
-        .arg("-B")
         .arg(tests.join("clients/differential/main.py"))
         .arg(debian_file("/usr/lib/softhsm/libsofthsm2.so"))
         .arg(release().join("libstrongroom_softhsm2.so"))
@@ -23,6 +22,7 @@ fn compare(seeds: std::ops::Range<u32>, steps: u32, options: &[&str]) {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn random_calls_get_softhsm2s_answers() {
     compare(0..3, 400, &[]);
 }

@@ -3,13 +3,12 @@
 
 use std::path::Path;
 
-use strongroom_tests::{Scratch, debian_file, kept, pkcs11_engine, program, python_with, release};
+use strongroom_tests::{Scratch, debian_file, pkcs11_engine, program, release};
 
 fn run(script: &str, arguments: &[&str]) {
-    let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
+    let python = crate::servers::python();
     let scratch = Scratch::new(script);
     program(python.to_str().expect("a path"))
-        .arg("-B")
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/softhsm2").join(script))
         .args(arguments)
         .env("RELEASE", release())

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use strongroom_tests::{
     GoSuite, LocalToken, PythonSuite, Region, SO_PIN, Token, USER_PIN, alone_in, kept,
-    newer_python_with, node_with, on_every_token, program, python_with, release, skipped,
+    newer_python_with, node_with, on_every_token, program, release, skipped,
 };
 
 fn module() -> PathBuf {
@@ -15,6 +15,7 @@ fn module() -> PathBuf {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn python_pkcs11_passes_its_tests() {
     let token = LocalToken::initialised("python-pkcs11");
     // Under SoftHSM2's name, so that the suite uses the SO's PIN too.
@@ -35,6 +36,7 @@ fn python_pkcs11_passes_its_tests() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn pykcs11_passes_its_tests() {
     // The PINs that it was written for.
     let token = LocalToken::with_pins("pykcs11", "123456", "1234");
@@ -44,13 +46,13 @@ fn pykcs11_passes_its_tests() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
 fn pkcs11_check_finds_only_the_known_differences_on_a_token() {
     pkcs11_check(&LocalToken::initialised("pkcs11-check"), "pkcs11-check-token.skip", 3650);
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
 fn pkcs11_check_finds_only_the_known_differences_on_a_cluster() {
     pkcs11_check(&Region::cluster("pkcs11-check", 3), "pkcs11-check.skip", 3450);
 }
@@ -115,7 +117,7 @@ fn client(name: &str) -> PathBuf {
 on_every_token!(an_ordinary_program_on_pykcs11_works);
 
 fn an_ordinary_program_on_pykcs11_works(token: &dyn Token) {
-    let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
+    let python = crate::servers::python();
     let output = token
         .program(python.to_str().expect("a path"))
         .arg(client("pykcs11.py"))

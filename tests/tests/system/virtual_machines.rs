@@ -37,8 +37,7 @@ fn units_work_on_debian_12_with_its_own_kernel() {
 #[test]
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn units_work_on_debian_13_after_an_upgrade_from_0_3_0() {
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    let Some(old) = released_program("0.3.0") else { return };
     run_units(|script| script.args(["trixie", "trixie"]).env("RELEASED_PROGRAM", old));
 }
 
@@ -49,7 +48,7 @@ fn units_work_on_debian_13_with_the_kernel_of_its_backports() {
 }
 
 #[test]
-#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+#[ignore = "a long form that needs micromamba, and root for namespaces: cargo xtask test --full --system"]
 fn chart_and_example_application_run_on_a_kubelet() {
     let packages = [PACKAGES.as_slice(), &["kubernetes-node=1.34.3"]].concat();
     let kubelet = conda("kubernetes-node-1.34.3", &packages).join("bin/kubelet");
@@ -87,7 +86,7 @@ fn run_with_package(name: &str, more: impl FnOnce(Program) -> Program) {
 fn run(python: Program, name: &str, more: impl FnOnce(Program) -> Program) {
     let scratch = Scratch::new(name);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("clients/vm/{name}.py"));
-    let output = more(python.arg("-B").arg(script))
+    let output = more(python.arg(script))
         .env("STRONGROOM", release().join("strongroom"))
         .env("WORK_DIR", scratch.path())
         // Not below `kept`, whose files go to an ordinary user: those of a guest's system must keep their owners.

@@ -6,16 +6,21 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::packages::Package;
-use super::{described, names};
-use crate::run::{Result, at, run, stdout_of};
+use super::{listed, names};
+use crate::run::{Result, at, run};
 
 /// Debian's packages ask this program whether they may start a service.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
 const DENY_ALL: &str = "#!/bin/sh\n# `cargo xtask test --system` is installing packages: start no service.\nexit 101\n";
 
+/// Whether this process may install packages.
+pub(crate) fn is_root() -> bool {
+    rustix::process::geteuid().is_root()
+}
+
 /// Fails unless this process may install packages.
 pub(crate) fn require_root() -> Result {
-    if stdout_of(Command::new("id").arg("-u"))? == "0" {
+    if is_root() {
         return Ok(());
     }
     Err("--system needs root: it installs Debian packages and runs system daemons. \
@@ -28,10 +33,7 @@ pub(super) fn install(packages: &[Package]) -> Result {
     if packages.is_empty() {
         return Ok(());
     }
-    eprintln!(
-        "Installing these packages. Their services are not started.\n{}",
-        described(packages)
-    );
+    eprintln!("Installing these packages. Their services are not started.\n{}", listed(packages));
     run(Command::new("apt-get").args(["-q", "update"]))?;
     let _policy = DenyServices::at(Path::new(POLICY))?;
     run(Command::new("apt-get")

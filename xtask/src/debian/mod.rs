@@ -8,19 +8,23 @@ mod unpack;
 
 use std::process::{Command, Stdio};
 
-pub(crate) use self::install::require_root;
+pub(crate) use self::install::{is_root, require_root};
 pub(crate) use self::packages::{BENCHMARKS, FOR_ALL_PLATFORMS, FOR_WINDOWS, SHELLCHECK};
 use self::packages::{CLIENTS, INSTEAD, LONG_FORMS, Package, SYSTEM, TOOLCHAINS};
 pub(crate) use self::unpack::{Environment, unpack};
-use crate::run::{Result, answers};
+use crate::run::{Result, answers, is_verbose};
 
 /// Where Debian's own programs are. Go, micromamba and other Pythons are installed elsewhere.
 pub(crate) const DEBIAN_PATH: &str = "/usr/bin:/bin";
 
 /// Unpacks the client tools of the tests that need no root, and returns the variables that make them found.
 pub(crate) fn unpack_for_tests() -> Result<Environment> {
-    require(TOOLCHAINS)?;
     unpack(CLIENTS)
+}
+
+/// Fails unless the machine has the toolchains that every test run needs.
+pub(crate) fn require_toolchains() -> Result {
+    require(TOOLCHAINS)
 }
 
 /// Installs all that the tests need; with `full`, the long forms too.
@@ -55,6 +59,11 @@ fn missing(packages: &[Package]) -> Vec<Package> {
 
 fn names(packages: &[Package]) -> Vec<&'static str> {
     packages.iter().map(|(name, _)| *name).collect()
+}
+
+/// The packages that are about to be fetched: with their uses, or else only their names.
+fn listed(packages: &[Package]) -> String {
+    if is_verbose() { described(packages) } else { format!("  {}", names(packages).join(" ")) }
 }
 
 fn described(packages: &[Package]) -> String {

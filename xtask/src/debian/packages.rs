@@ -12,7 +12,7 @@ pub(super) const TOOLCHAINS: &[Package] = &[
     ("maven", "JUnit and Tomcat, from Maven Central"),
     ("python3-venv", "suites that others wrote in Python"),
     ("nodejs", "programs on AWS's SDKs and graphene-pk11"),
-    ("npm", "their packages, and oxlint"),
+    ("npm", "their packages"),
 ];
 
 /// Client tools that work unpacked in any folder.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::packages::Package;
-use super::{described, missing, names};
+use super::{described, listed, missing, names};
 use crate::run::{Result, answers, at, entries, run, stdout_of, tools};
 
 /// Environment variables and their values.
@@ -26,7 +26,7 @@ pub(crate) fn unpack(packages: &[Package]) -> Result<Environment> {
         if !answers("apt-get", &["--version"]) {
             return Err(format!("these tools need Debian or Ubuntu:\n{}", described(&wanted)));
         }
-        eprintln!("Unpacking these packages into {}.\n{}", root.display(), described(&wanted));
+        eprintln!("Unpacking these packages into {}.\n{}", root.display(), listed(&wanted));
         for package in download(&folder, &names(&wanted))? {
             stdout_of(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(&root))?;
             fs::remove_file(&package).map_err(at(&package))?;

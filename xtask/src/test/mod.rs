@@ -1,80 +1,87 @@
-//! `cargo xtask test`: prepares the tools, builds, verifies, runs the tests and reports.
+//! `cargo xtask test`, the gate: prepares the tools, builds, runs the tests and reports.
 //!
 //! Without `--system` it changes nothing outside `target`, and needs no root. With it, an ordinary user still runs the
 //! tests that need no root.
 
+pub(crate) mod declared;
 mod ordinary_user;
 mod process;
 mod programs;
 mod runner;
+mod summary;
 mod times;
 mod wanted;
 
 use std::panic::resume_unwind;
+use std::path::PathBuf;
 
 use self::ordinary_user::OrdinaryUser;
-use self::runner::TestRunner;
-use self::times::Times;
-use self::wanted::Wanted;
-use crate::run::{Result, background_cargo, cargo, root};
+pub(crate) use self::programs::Program;
+pub(crate) use self::runner::{FULL_TIMEOUT, SYSTEM, TestRunner};
+pub(crate) use self::summary::Summary;
+pub(crate) use self::times::Times;
+pub(crate) use self::wanted::Wanted;
+use crate::debian::Environment;
+use crate::run::{Result, background_cargo, cargo, root, set_verbose};
 use crate::{build, debian, dependencies, dist, tidy, verify};
 
 /// The options that add tests. A test that needs some has them in its `#[ignore]` reason.
 #[derive(Clone, Copy, Default)]
-struct Scope {
+pub(crate) struct Scope {
+    /// `--extended`, which the other options and a test's name imply: the short tests for which the gate has no time.
+    pub(crate) extended: bool,
     /// `--full`: the long forms.
-    full: bool,
+    pub(crate) full: bool,
     /// `--system`: the tests that need root or installed packages.
-    system: bool,
+    pub(crate) system: bool,
 }
 
 impl Scope {
     /// Whether all options that a reason for skipping names were given.
     fn covers(self, reason: &str) -> bool {
-        (self.full || !reason.contains("--full")) && (self.system || !reason.contains("--system"))
+        let options =
+            [(self.extended, "--extended"), (self.full, "--full"), (self.system, "--system")];
+        options.into_iter().all(|(is_given, option)| is_given || !reason.contains(option))
     }
 }
 
-/// `[--full] [--system] [NAME…]`.
+/// `[--extended] [--full] [--system] [--verify] [--verbose] [NAME…]`.
 pub(crate) fn test(arguments: &[String]) -> Result {
     let (mut scope, mut names) = (Scope::default(), Vec::new());
+    let (mut verifies, mut is_verbose) = (false, false);
     for argument in arguments {
         match argument.as_str() {
+            "--extended" => scope.extended = true,
             "--full" => scope.full = true,
             "--system" => scope.system = true,
+            "--verify" => verifies = true,
+            "--verbose" => is_verbose = true,
             option if option.starts_with('-') => {
-                return Err(format!("test takes --full and --system, and not {option}"));
+                return Err(format!(
+                    "test takes --extended, --full, --system, --verify and --verbose, and not {option}"
+                ));
             }
             name => names.push(name),
         }
     }
+    scope.extended |= scope.full || scope.system || !names.is_empty();
+    set_verbose(is_verbose);
     let wanted = Wanted::new(&names)?;
     let mut times = Times::begin();
-    if scope.system {
-        debian::require_root()?;
+    let (environment, programs) = prepare(scope, &wanted, &mut times)?;
+    let mut skipped_checks = None;
+    if verifies {
+        if scope.system {
+            dependencies::install_checker()?;
+        }
+        skipped_checks = verify::check_sources()?;
+        // Long forms run cargo themselves, so `target` must not change beside them.
+        if scope.full {
+            verify::check_with_compiler(cargo)?;
+        }
+        times.end_of("checking the sources");
     }
-    // Downloading and installing leave the cores idle.
-    let (built, environment) = in_parallel(
-        || if wanted.product { build::programs() } else { Ok(()) },
-        || get_tools(scope, &wanted),
-    );
-    let environment = built.and(environment)?;
-    if wanted.product {
-        build::java_provider()?;
-    }
-    times.end_of("getting the tools, building the product");
-    let verifies = names.is_empty();
-    let (packed, checked) = in_parallel(
-        || if wanted.packages { pack() } else { Ok(()) },
-        || if verifies { verify::check_sources() } else { Ok(None) },
-    );
-    let skipped_checks = packed.and(checked)?;
-    // Long forms run cargo themselves, so `target` must not change beside them.
-    if verifies && scope.full {
-        verify::check_with_compiler(cargo)?;
-    }
-    times.end_of("checking the sources, packing");
-    if scope.full && scope.system && wanted.product {
+    if scope.full && scope.system && wanted.windows {
         build::windows()?;
         times.end_of("building for Windows");
     }
@@ -82,14 +89,11 @@ pub(crate) fn test(arguments: &[String]) -> Result {
         dist::all_platforms(false)?;
         times.end_of("building for all platforms");
     }
-    let programs = programs::build(&wanted)?;
-    times.end_of("building the tests");
     // The long forms need Go, micromamba and cargo's own directories, so they stay with root.
     let user = (scope.system && !scope.full)
         .then(|| OrdinaryUser::prepare(&root(), &tidy::tracked()?))
         .transpose()?;
-    let runner =
-        TestRunner::new(scope, environment, root().join("target/test-logs")).with_user(user);
+    let runner = TestRunner::new(scope, environment, logs()).with_user(user);
     // Clippy and rustdoc get the time in which tests wait.
     let lints_now = verifies && !scope.full;
     let (linted, summary) = in_parallel(
@@ -101,9 +105,9 @@ pub(crate) fn test(arguments: &[String]) -> Result {
         summary.add_failure("clippy or rustdoc (`cargo xtask verify` repeats them)", failure);
     }
     times.end_of(if lints_now { "running them, clippy, rustdoc" } else { "running them" });
+    times.print_total();
 
-    summary.print_slowest();
-    times.print();
+    summary.print_costs();
     verify::print_skipped(skipped_checks);
     summary.print_exceptions();
     // By itself on the last line, for people and machines alike.
@@ -112,15 +116,50 @@ pub(crate) fn test(arguments: &[String]) -> Result {
     if summary.is_success() { Ok(()) } else { Err(String::new()) }
 }
 
-/// Installs or unpacks the tests' tools, and returns the variables that make them found.
-fn get_tools(scope: Scope, wanted: &Wanted) -> Result<debian::Environment> {
+/// The folder of the tests' logs.
+pub(crate) fn logs() -> PathBuf {
+    root().join("target/test-logs")
+}
+
+/// Gets the tools, and builds the wanted tests with as much of the product as they need. Returns the variables that make
+/// the tools found, and the test programs.
+pub(crate) fn prepare(
+    scope: Scope,
+    wanted: &Wanted,
+    times: &mut Times,
+) -> Result<(Environment, Vec<Program>)> {
+    let build_product = || if wanted.product { build::programs() } else { Ok(()) };
+    // Installing and unpacking leave the cores idle, so they run beside a build. Only installed tools take part in one.
     if scope.system {
-        debian::install_for_tests(scope.full)?;
-        dependencies::install_checker()?;
-        // Root shares its virtual environments with the ordinary user, who may be unable to reach root's Python.
-        return Ok(vec![("STRONGROOM_PYTHON", "/usr/bin/python3".into())]);
+        debian::require_root()?;
+        let (installed, built) =
+            in_parallel(|| debian::install_for_tests(scope.full), build_product);
+        built.and(installed)?;
+        return Ok((Vec::new(), pack_and_build_tests(scope, wanted, times)?));
     }
-    if wanted.product { debian::unpack_for_tests() } else { Ok(Vec::new()) }
+    if wanted.product {
+        debian::require_toolchains()?;
+    }
+    let (environment, programs) = in_parallel(
+        || if wanted.product { debian::unpack_for_tests() } else { Ok(Vec::new()) },
+        || build_product().and_then(|()| pack_and_build_tests(scope, wanted, times)),
+    );
+    Ok((environment?, programs?))
+}
+
+fn pack_and_build_tests(scope: Scope, wanted: &Wanted, times: &mut Times) -> Result<Vec<Program>> {
+    if wanted.product {
+        build::java_provider()?;
+    }
+    if wanted.packages {
+        dist::pack(true)?;
+        dist::lambda::pack(&dist::Platform::host())?;
+    }
+    times.end_of("building and packing the product");
+    // Only the larger scopes pay for debug assertions in the libraries.
+    let programs = programs::build(wanted, scope.system || scope.full)?;
+    times.end_of("building the tests");
+    Ok(programs)
 }
 
 /// Runs two functions at once, and returns both results.
@@ -130,10 +169,4 @@ fn in_parallel<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce
         let second = second();
         (first.join().unwrap_or_else(|panic| resume_unwind(panic)), second)
     })
-}
-
-/// Makes the packages that tests install and unpack.
-fn pack() -> Result {
-    dist::pack(true)?;
-    dist::lambda::pack(&dist::Platform::host()).map(drop)
 }

@@ -19,7 +19,7 @@ const USER: &str = "strongroom-test";
 const LIMITS: [&str; 2] = ["--memlock=8388608", "--nofile=1024:"];
 
 /// The directories of `target` that the user only reads.
-const BUILD_OUTPUTS: [&str; 2] = ["release", "dist"];
+const BUILD_OUTPUTS: [&str; 3] = ["debug", "release", "dist"];
 /// The directory of `target` that the tests of both users write. It is the user's: see `strongroom_tests::alone_in`.
 const DOWNLOADS: &str = "suites";
 /// The programs of released versions, from the repository's parent directory.
@@ -79,7 +79,7 @@ impl OrdinaryUser {
     }
 
     /// A command that runs `program` as the user in `directory`.
-    pub(super) fn command(&self, program: &str, directory: &Path) -> Command {
+    pub(super) fn command(&self, program: &Path, directory: &Path) -> Command {
         let mut command = Command::new("unshare");
         command.args(["--mount", "--propagation=private", "sh", "-ec", MOUNT_AND_RUN, "sh"]);
         command.args(self.mounts.iter().flatten()).arg("--").arg(directory);

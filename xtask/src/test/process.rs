@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::process::ExitStatus;
 
+use crate::run::last_lines;
+
 /// A test that can't run prints a line with this prefix and its reason, then returns.
 const SKIPPED: &str = "SKIPPED: ";
-
-/// `timeout` exits with this code when it has ended its command.
-const TIMED_OUT: i32 = 124;
 
 /// One test's result, with the reason if it did not pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,11 +16,16 @@ pub(super) enum TestResult {
     Skipped(String),
 }
 
-/// The results of `tests`, which a test program ran in this order with `--show-output`.
-pub(super) fn results(tests: &[String], output: &str, status: ExitStatus) -> Vec<TestResult> {
-    let ending = match status.code() {
-        Some(TIMED_OUT) => "was killed at the time limit".to_owned(),
-        _ => format!("ended with {status}"),
+/// The results of `tests`, which a test program ran in this order with `--show-output`. Without a status, the
+/// program was killed at the time limit.
+pub(super) fn results(
+    tests: &[String],
+    output: &str,
+    status: Option<ExitStatus>,
+) -> Vec<TestResult> {
+    let ending = match status {
+        None => "was killed at the time limit".to_owned(),
+        Some(status) => format!("ended with {status}"),
     };
     let has_report = output.lines().any(|line| line.starts_with("test result: "));
     let last_started = tests.iter().rfind(|test| output.contains(&format!("test {test} ... ")));
@@ -39,10 +43,19 @@ pub(super) fn results(tests: &[String], output: &str, status: ExitStatus) -> Vec
     };
     let mut results: Vec<TestResult> = tests.iter().map(result).collect();
     let has_failure = results.iter().any(|result| matches!(result, TestResult::Failed(_)));
-    if let Some(last) = results.last_mut().filter(|_| !status.success() && !has_failure) {
+    let succeeded = status.is_some_and(|status| status.success());
+    if let Some(last) = results.last_mut().filter(|_| !succeeded && !has_failure) {
         *last = TestResult::Failed(format!("the program {ending} after its last test"));
     }
     results
+}
+
+/// The part of a failed program's output that is worth reading: its report on the failures, or else its last lines.
+pub(super) fn failures(output: &str) -> &str {
+    output
+        .find("\nfailures:\n")
+        .map_or_else(|| last_lines(output), |at| &output[at + 1..])
+        .trim_end()
 }
 
 /// The names in the report's list of passed tests. The lines that end in "ok" are unreliable, because a test's child

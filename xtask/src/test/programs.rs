@@ -6,11 +6,13 @@ use std::process::Command;
 
 use super::wanted::Wanted;
 use crate::build;
+use crate::progress::Progress;
 use crate::run::{Result, cargo, member, messages, root};
 
-/// Libraries that unit tests get in a build of their own, with debug assertions and without optimisation. Only then does
-/// clap check a grammar. The others depend on clap, so cargo must compile them again anyway.
-const WITH_ASSERTIONS: [&str; 18] = [
+/// Libraries that unit tests can get in a build of their own, with debug assertions and without optimisation. Only then
+/// does clap check a grammar, and openraft its invariants. The others depend on those two, so cargo must compile them
+/// again anyway.
+const WITH_ASSERTIONS: [&str; 19] = [
     "clap_builder",
     "clap",
     "clap_complete",
@@ -20,6 +22,7 @@ const WITH_ASSERTIONS: [&str; 18] = [
     "strongroom-bench",
     "strongroom-cli",
     "strongroom-cluster",
+    "strongroom-control",
     "strongroom-diagnosis",
     "strongroom-fuzz",
     "strongroom-host-agent",
@@ -32,33 +35,47 @@ const WITH_ASSERTIONS: [&str; 18] = [
 ];
 
 /// One of cargo's test programs.
-pub(super) struct Program {
-    pub(super) path: PathBuf,
+pub(crate) struct Program {
+    pub(crate) path: PathBuf,
     /// Its package's folder, where cargo would run it.
-    pub(super) folder: PathBuf,
+    pub(crate) folder: PathBuf,
 }
 
 impl Program {
     /// The file's name without cargo's hash.
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         name.rsplit_once('-').map_or(name.as_ref(), |(name, _)| name).to_owned()
     }
 
+    /// A test's name in the summary.
+    pub(super) fn qualified(&self, test: &str) -> String {
+        format!("{}::{test}", self.name())
+    }
+
+    /// Its package's folder name.
+    pub(crate) fn package(&self) -> String {
+        self.folder.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
     /// A command that runs it as cargo would.
-    pub(super) fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         command.current_dir(&self.folder);
         command
     }
 }
 
-/// Builds the programs that hold the wanted tests.
+/// Builds the programs that hold the wanted tests. `with_assertions` compiles [`WITH_ASSERTIONS`] a second time.
 ///
 /// # Errors
 /// If something does not build.
-pub(super) fn build(wanted: &Wanted) -> Result<Vec<Program>> {
+pub(super) fn build(wanted: &Wanted, with_assertions: bool) -> Result<Vec<Program>> {
     let mut product = if wanted.product { build::packages()? } else { HashSet::new() };
+    if !with_assertions {
+        let build = |selection| compile(cargo_test().args(selection), &product);
+        return wanted.all_tests().map_or(Ok(Vec::new()), build);
+    }
     let mut programs = Vec::new();
     // In two builds, because integration tests run the product, which must keep its ordinary libraries.
     if let Some(selection) = wanted.integration_tests() {
@@ -88,8 +105,10 @@ fn cargo_test() -> Command {
 /// Runs a build, and fails if it compiles one of the product's libraries a second time.
 fn compile(command: &mut Command, product: &HashSet<String>) -> Result<Vec<Program>> {
     let (mut programs, mut again) = (Vec::new(), BTreeSet::new());
+    let mut progress = Progress::begin();
     messages(command, |message| {
         programs.extend(program(message));
+        progress.update(format_args!("{} test programs built", programs.len()));
         again.extend(library_built(message).filter(|library| product.contains(library)));
     })?;
     if again.is_empty() {

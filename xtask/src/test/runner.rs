@@ -2,62 +2,70 @@
 //! another they would leave the cores idle. Each test runs exactly once.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
-use std::sync::{Mutex, PoisonError};
-use std::time::Instant;
+use std::process::Command;
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 use super::Scope;
 use super::ordinary_user::OrdinaryUser;
 use super::process::{self, TestResult};
 use super::programs::Program;
+use super::summary::{Counts, Summary};
+use super::times::CpuTicks;
 use crate::debian::Environment;
-use crate::run::{Result, stdout_of};
+use crate::progress::Progress;
+use crate::run::{Result, cores, is_verbose, stdout_of};
+use crate::supervisor::{self, Outcome};
 
-/// A process counts as hung and is killed after this many seconds.
-const TIMEOUT_S: u32 = 900;
+/// A process counts as hung and is killed after this time.
+const TIMEOUT: Duration = Duration::from_secs(900);
 /// The same with the long forms.
-const FULL_TIMEOUT_S: u32 = 4 * 3600;
+pub(crate) const FULL_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 
-/// How many processes run for each core: most tests wait for others for half of their time.
-const PER_CORE: usize = 2;
+/// At most this many processes run for each core: most tests wait for others for about half of their time.
+const PER_CORE_MAX: usize = 4;
+
+/// Beyond one process for each core and one more, another starts only after the cores were this idle for a moment. More
+/// processes than needed cost a fifth of the processor's speed, since they displace each other from its caches.
+const IDLE_PERCENT_MIN: u64 = 10;
+const IDLE_SAMPLE: Duration = Duration::from_millis(200);
 
 /// The program of whole-system tests. Each of them has a process of its own, since a process has one PKCS#11
 /// module with one configuration; but these modules' tests share one.
-const SYSTEM: &str = "system";
+pub(crate) const SYSTEM: &str = "system";
 const SHARED: [&str; 4] = ["asymmetric", "bad_input", "symmetric", "tools"];
 
 /// Programs whose tests take long, and so have a process each too.
 const APART: [&str; 2] = [SYSTEM, "seeds"];
 
 /// The processes whose names begin like this take longest. They start first, or the cores would wait for them in the end.
-const LONG: [&str; 13] = [
-    "strongroom_crypto",
+const LONG: [&str; 12] = [
     "client",
     "cluster",
-    "crypto",
-    "untrusted",
+    "system::control::hsms_on_other_machines",
+    "system::jce",
+    "system::kms",
     "system::manual",
-    "system::old_kernels",
-    "system::power_loss",
-    "system::released",
+    "system::packages",
+    "system::servers",
     "system::slow_machines",
+    "system::token_suites",
     "system::tools",
     "system::virtual_machines",
-    "system::wycheproof",
 ];
 
-/// The number of slowest tests in the summary.
-const SLOWEST: usize = 15;
-
 /// The settings of one run.
-pub(super) struct TestRunner {
+pub(crate) struct TestRunner {
     scope: Scope,
     environment: Environment,
     logs: PathBuf,
-    timeout_s: u32,
+    timeout: Duration,
+    /// The highest number of processes at once.
+    jobs: usize,
+    /// When the run ends, whether all tests have a result or not.
+    deadline: Option<Instant>,
     /// Who runs the tests that need no root, if not this process's user.
     ordinary_user: Option<OrdinaryUser>,
 }
@@ -71,19 +79,20 @@ struct Group<'a> {
     needs_root: bool,
 }
 
-/// The results of all tests.
-#[derive(Default)]
-pub(super) struct Summary {
-    /// By `program::test`.
-    results: Vec<(String, TestResult)>,
-    /// The seconds that each process took.
-    durations: Vec<(f64, String)>,
+/// What one process did.
+struct GroupResult {
+    /// In the order of the group's tests.
+    results: Vec<TestResult>,
+    cpu_seconds: f64,
+    /// The lines to print about it.
+    report: String,
 }
 
 impl TestRunner {
-    pub(super) fn new(scope: Scope, environment: Environment, logs: PathBuf) -> Self {
-        let timeout_s = if scope.full { FULL_TIMEOUT_S } else { TIMEOUT_S };
-        Self { scope, environment, logs, timeout_s, ordinary_user: None }
+    pub(crate) fn new(scope: Scope, environment: Environment, logs: PathBuf) -> Self {
+        let timeout = if scope.full { FULL_TIMEOUT } else { TIMEOUT };
+        let jobs = cores() * PER_CORE_MAX;
+        Self { scope, environment, logs, timeout, jobs, deadline: None, ordinary_user: None }
     }
 
     /// Has this user run the tests that are not marked for `--system`.
@@ -91,76 +100,133 @@ impl TestRunner {
         Self { ordinary_user, ..self }
     }
 
+    /// Runs one process at a time, without reports of progress, and none beyond the deadline.
+    pub(crate) fn in_sequence_until(self, deadline: Option<Instant>) -> Self {
+        Self { jobs: 1, deadline, ..self }
+    }
+
     /// Runs the tests for which `is_wanted(package, test)` holds.
     ///
     /// # Errors
     /// If a program can't list its tests.
-    pub(super) fn run(
+    pub(crate) fn run<'a>(
         &self,
-        programs: &[Program],
+        programs: impl IntoIterator<Item = &'a Program>,
         is_wanted: impl Fn(&str, &str) -> bool,
     ) -> Result<Summary> {
         let (mut summary, mut groups) = (Summary::default(), Vec::new());
         for program in programs {
-            let package = program.folder.file_name().unwrap_or_default().to_string_lossy();
-            let mut tests = list(program, &[])?;
-            tests.retain(|test| is_wanted(&package, test));
-            let mut root_tests = Vec::new();
-            for (test, reason) in ignored(program)? {
-                let Some(at) = tests.iter().position(|wanted| *wanted == test) else { continue };
-                if !self.scope.covers(&reason) {
-                    summary.add(program, &tests.remove(at), TestResult::Skipped(reason));
-                } else if reason.contains("--system") {
-                    root_tests.push(tests.remove(at));
-                }
-            }
-            let mut own = Group::split(program, tests, false);
-            own.extend(Group::split(program, root_tests, true));
-            own.sort_by(|a, b| a.name.cmp(&b.name));
-            groups.extend(own);
+            groups.extend(self.groups(program, &is_wanted, &mut summary)?);
         }
         groups.sort_by_key(|group| !LONG.iter().any(|long| group.name.starts_with(long)));
 
-        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let (waiting, summary) = (Mutex::new(VecDeque::from(groups)), Mutex::new(summary));
-        let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        let total = summary.results.len() + groups.iter().map(|it| it.tests.len()).sum::<usize>();
+        let (mut waiting, mut running) = (VecDeque::from(groups), 0);
+        let (sender, finished) = mpsc::channel();
+        let mut progress = Progress::begin();
         std::thread::scope(|scope| {
-            for _ in 0..cores * PER_CORE {
-                scope.spawn(|| {
-                    while let Some(group) = next() {
-                        let (seconds, results) = self.run_group(&group);
-                        let mut summary = summary.lock().unwrap_or_else(PoisonError::into_inner);
-                        for (test, result) in group.tests.iter().zip(results) {
-                            summary.add(group.program, test, result);
-                        }
-                        summary.durations.push((seconds, group.name));
-                    }
-                });
+            let mut is_idle = false;
+            while running > 0 || !waiting.is_empty() {
+                let may_start =
+                    running < self.jobs && (running <= cores() || std::mem::take(&mut is_idle));
+                if let Some(group) = waiting.pop_front_if(|_| may_start) {
+                    let sender = sender.clone();
+                    scope.spawn(move || sender.send((self.run_group(&group), group)));
+                    running += 1;
+                    continue;
+                }
+                let sample = CpuTicks::now();
+                let Ok((result, group)) = finished.recv_timeout(IDLE_SAMPLE) else {
+                    is_idle = sample.idle_percent_since() >= IDLE_PERCENT_MIN;
+                    continue;
+                };
+                running -= 1;
+                let Some(GroupResult { results, cpu_seconds, report }) = result else {
+                    summary.is_interrupted = true;
+                    continue;
+                };
+                let names = group.tests.iter().map(|test| group.program.qualified(test));
+                summary.results.extend(names.zip(results));
+                summary.costs.push((cpu_seconds, group.name));
+                progress.erase();
+                eprint!("{report}");
+                if self.jobs > 1 {
+                    progress.update(format_args!("{} of {total} tests", summary.results.len()));
+                }
             }
         });
-        Ok(summary.into_inner().unwrap_or_else(PoisonError::into_inner))
+        Ok(summary)
     }
 
-    /// Runs one process. Prints one line, and the whole output on failure.
-    fn run_group(&self, group: &Group) -> (f64, Vec<TestResult>) {
+    /// Divides a program's wanted tests among processes, and adds those outside the scope to `summary`.
+    fn groups<'a>(
+        &self,
+        program: &'a Program,
+        is_wanted: impl Fn(&str, &str) -> bool,
+        summary: &mut Summary,
+    ) -> Result<Vec<Group<'a>>> {
+        let (mut tests, package) = (list(program, &[])?, program.package());
+        tests.retain(|test| is_wanted(&package, test));
+        let mut root_tests = Vec::new();
+        for (test, reason) in ignored(program)? {
+            let Some(at) = tests.iter().position(|wanted| *wanted == test) else { continue };
+            if !self.scope.covers(&reason) {
+                let name = program.qualified(&tests.remove(at));
+                summary.results.push((name, TestResult::Skipped(reason)));
+            } else if reason.contains("--system") {
+                root_tests.push(tests.remove(at));
+            }
+        }
+        let mut groups = Group::split(program, tests, false);
+        groups.extend(Group::split(program, root_tests, true));
+        groups.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(groups)
+    }
+
+    /// Runs one process. `None` if the deadline came first.
+    fn run_group(&self, group: &Group) -> Option<GroupResult> {
+        let remaining = self.deadline.map(|it| it.saturating_duration_since(Instant::now()));
+        let timeout = remaining.map_or(self.timeout, |remaining| remaining.min(self.timeout));
+        if timeout.is_zero() {
+            return None;
+        }
         // Two programs may have one name; their files differ by cargo's hash.
         let program = group.program.path.file_name().unwrap_or_default();
         let log = self.logs.join(program).join(group.name.replace("::", "."));
-        let begin = Instant::now();
-        let status = self.execute(group, &log);
-        let seconds = begin.elapsed().as_secs_f64();
-        let output = String::from_utf8_lossy(&fs::read(&log).unwrap_or_default()).into_owned();
-        let results = match status {
-            Ok(status) => process::results(&group.tests, &output, status),
+        let Outcome { status, seconds, cpu_seconds } = match self.execute(group, timeout, &log) {
+            Ok(outcome) => outcome,
             Err(e) => {
-                vec![TestResult::Failed(format!("{}: {e}", log.display())); group.tests.len()]
+                let failure = TestResult::Failed(format!("{e}: see {}", log.display()));
+                let results = vec![failure; group.tests.len()];
+                return Some(GroupResult { results, cpu_seconds: 0.0, report: String::new() });
             }
         };
+        if status.is_none() && timeout < self.timeout {
+            return None;
+        }
+        let output = String::from_utf8_lossy(&fs::read(&log).unwrap_or_default()).into_owned();
+        let results = process::results(&group.tests, &output, status);
         let results: Vec<_> = results.into_iter().map(|result| self.judge(result)).collect();
         let counts = Counts::of(results.iter());
-        let output = if counts.failed == 0 { "" } else { &output };
-        eprintln!("{output}{seconds:7.1} s  {}: {counts}", group.name);
-        (seconds, results)
+        let line = format!(
+            "{seconds:7.1} s {cpu_seconds:7.1} s CPU  {}: {counts}
+",
+            group.name
+        );
+        let report = match (counts.failed, is_verbose()) {
+            (0, false) => String::new(),
+            (0, true) => line,
+            _ => format!(
+                "
+{line}{}
+Its log: {}
+
+",
+                process::failures(&output),
+                log.display()
+            ),
+        };
+        Some(GroupResult { results, cpu_seconds, report })
     }
 
     /// `--system` provides all that tests need, so there only a long form may skip itself.
@@ -173,28 +239,24 @@ impl TestRunner {
         }
     }
 
-    fn execute(&self, group: &Group, log: &Path) -> std::io::Result<ExitStatus> {
+    fn execute(&self, group: &Group, timeout: Duration, log: &Path) -> std::io::Result<Outcome> {
         fs::create_dir_all(log.parent().unwrap_or(log))?;
-        let output = File::create(log)?;
-        let mut timeout = match self.ordinary_user.as_ref().filter(|_| !group.needs_root) {
-            Some(user) => user.command("timeout", &group.program.folder),
-            None => Command::new("timeout"),
+        let Program { path, folder } = group.program;
+        let mut command = match self.ordinary_user.as_ref().filter(|_| !group.needs_root) {
+            Some(user) => user.command(path, folder),
+            None => Command::new(path),
         };
-        timeout
-            .args(["--foreground", "--kill-after=10", &self.timeout_s.to_string()])
-            .arg(&group.program.path)
+        command
             .args(["--test-threads", "1", "--show-output", "--include-ignored", "--exact"])
             .args(&group.tests)
-            .current_dir(&group.program.folder)
+            .current_dir(folder)
             .envs(self.environment.iter().cloned())
-            .env("CARGO_MANIFEST_DIR", &group.program.folder)
+            .env("CARGO_MANIFEST_DIR", folder)
+            .env("STRONGROOM_EXTENDED", if self.scope.extended { "1" } else { "0" })
             .env("STRONGROOM_FULL", if self.scope.full { "1" } else { "0" })
             // Skips are found in the captured output.
-            .env_remove("RUST_TEST_NOCAPTURE")
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output)
-            .status()
+            .env_remove("RUST_TEST_NOCAPTURE");
+        supervisor::run(&command, timeout, File::create(log)?)
     }
 }
 
@@ -215,90 +277,6 @@ impl<'a> Group<'a> {
             groups.entry(group).or_default().push(test);
         }
         groups.into_iter().map(|(name, tests)| Self { program, name, tests, needs_root }).collect()
-    }
-}
-
-impl Summary {
-    fn add(&mut self, program: &Program, test: &str, result: TestResult) {
-        self.results.push((format!("{}::{test}", program.name()), result));
-    }
-
-    /// Counts a failed check like a failed test.
-    pub(super) fn add_failure(&mut self, check: &str, reason: String) {
-        self.results.push((check.to_owned(), TestResult::Failed(reason)));
-    }
-
-    fn counts(&self) -> Counts {
-        Counts::of(self.results.iter().map(|(_, result)| result))
-    }
-
-    pub(super) fn is_success(&self) -> bool {
-        self.counts().failed == 0
-    }
-
-    pub(super) fn print_slowest(&self) {
-        let mut durations: Vec<_> = self.durations.iter().collect();
-        durations.sort_by(|a, b| b.0.total_cmp(&a.0));
-        eprintln!("\nThe slowest:");
-        for (seconds, name) in durations.into_iter().take(SLOWEST) {
-            eprintln!("{seconds:7.1} s  {name}");
-        }
-    }
-
-    /// Prints the skipped tests under their reasons, then the failed ones.
-    pub(super) fn print_exceptions(&self) {
-        let mut skipped = BTreeMap::<&str, Vec<&str>>::new();
-        for (test, result) in &self.results {
-            if let TestResult::Skipped(reason) = result {
-                skipped.entry(reason).or_default().push(test);
-            }
-        }
-        for (reason, tests) in skipped {
-            eprintln!("\nSkipped, {reason}\n  {}", tests.join("\n  "));
-        }
-        eprintln!();
-        for (test, result) in &self.results {
-            if let TestResult::Failed(reason) = result {
-                eprintln!("FAILED {test}: {reason}");
-            }
-        }
-    }
-}
-
-impl fmt::Display for Summary {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.counts().fmt(formatter)
-    }
-}
-
-#[derive(Default)]
-struct Counts {
-    passed: usize,
-    failed: usize,
-    skipped: usize,
-}
-
-impl Counts {
-    fn of<'a>(results: impl Iterator<Item = &'a TestResult>) -> Self {
-        let mut counts = Self::default();
-        for result in results {
-            match result {
-                TestResult::Passed => counts.passed += 1,
-                TestResult::Failed(_) => counts.failed += 1,
-                TestResult::Skipped(_) => counts.skipped += 1,
-            }
-        }
-        counts
-    }
-}
-
-impl fmt::Display for Counts {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            formatter,
-            "{} passed, {} failed, {} skipped",
-            self.passed, self.failed, self.skipped
-        )
     }
 }
 

@@ -11,6 +11,7 @@ use crate::run::root;
 use crate::tidy;
 
 /// All tests, or those whose names contain a word; a package's name, as in `engine`, stands for its tests.
+#[derive(Default)]
 pub(crate) struct Wanted {
     words: Vec<String>,
     /// Cargo's arguments that select packages.
@@ -23,6 +24,8 @@ pub(crate) struct Wanted {
     pub(crate) packages: bool,
     /// Whether those of `dist --all` are needed.
     pub(crate) all_platforms: bool,
+    /// Whether the build for Windows is needed.
+    pub(crate) windows: bool,
 }
 
 impl Wanted {
@@ -42,16 +45,10 @@ impl Wanted {
                 product: true,
                 packages: true,
                 all_platforms: true,
+                windows: true,
             });
         }
-        let mut this = Self {
-            words,
-            selection: Vec::new(),
-            targets: BTreeSet::new(),
-            product: false,
-            packages: false,
-            all_platforms: false,
-        };
+        let mut this = Self { words, ..Self::default() };
         let mut packages = BTreeSet::new();
         for file in tidy::tracked()? {
             let Some(place) = TestTarget::of(&file) else { continue };
@@ -66,6 +63,7 @@ impl Wanted {
             this.packages |=
                 ["packages::", "virtual_machines::"].iter().any(|it| place.module.starts_with(it));
             this.all_platforms |= place.module.starts_with("architectures::");
+            this.windows |= place.module.starts_with("key_storage::");
             packages.insert(place.cargo_package());
             this.targets.insert(place.target);
         }
@@ -78,6 +76,16 @@ impl Wanted {
         this.selection =
             packages.into_iter().flat_map(|package| ["-p".to_owned(), package]).collect();
         Ok(this)
+    }
+
+    /// No test program.
+    pub(crate) fn only_the_product() -> Self {
+        Self { product: true, ..Self::default() }
+    }
+
+    /// Cargo's arguments to build all wanted tests, if there are any.
+    pub(crate) fn all_tests(&self) -> Option<Vec<&String>> {
+        self.arguments(|_| true)
     }
 
     /// Cargo's arguments to build the unit tests, if any are wanted.

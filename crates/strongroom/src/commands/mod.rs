@@ -333,6 +333,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs clap's debug assertions: cargo xtask test --system"]
     fn the_command_line_is_consistent() {
         Arguments::command().debug_assert();
     }

@@ -1,7 +1,7 @@
 //! An auditor with the real commands, and released clients that meet one.
 
 use serde_json::Value;
-use strongroom_tests::{Region, Scratch};
+use strongroom_tests::{Region, Scratch, message};
 
 use super::listed;
 use crate::cli::calling::{User, data, refusal, single};
@@ -78,13 +78,13 @@ fn auditor_reads_and_verifies_logs_and_can_do_nothing_else() {
     // The new password also ends the logins that the audit commands have left open.
     data(&region.admin(&format!("{change} third-password")).output());
     data(&region.admin("user delete --username carol --role auditor").output());
-    assert!(strongroom("audit status").fails().contains("password is wrong"));
+    assert!(strongroom("audit status").fails().contains(message("WRONG_PASSWORD")));
 }
 
 #[test]
 fn released_clients_list_an_auditor_with_an_unknown_role() {
     let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.2.0", &scratch) else { return };
+    let Some(old) = released_program("0.2.0") else { return };
     let region = Region::up("auditor-released");
     create_auditor(&region);
     let cli = scratch.file("cloudhsm-cli");

@@ -41,7 +41,7 @@ fn password_rotates_under_load_and_old_replicas_lock_nobody() {
     };
 
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
-    let report = Load::on(&module).with_short_rounds().run(|load| {
+    let report = Load::on(&module).run(|load| {
         data(&rotate(&old, "1h"));
         load.everybody_goes_on();
         assert!(listed(&region, &old.name)["previous-password-valid-until"].is_string());

@@ -1,7 +1,7 @@
 //! Users while HSMs die, and under a storm of guesses.
 
 use serde_json::Value;
-use strongroom_tests::{Network, Region, kill_hard};
+use strongroom_tests::{Network, Region, kill_hard, message};
 
 use super::Interactive;
 use crate::cli::calling::{User, anonymous, data, refusal, single};
@@ -135,7 +135,7 @@ fn a_thousand_guesses_at_all_hsms_at_once_are_five() {
         sessions.into_iter().flat_map(|session| session.join().expect("no panic")).collect()
     });
     assert!(messages.len() >= 1000);
-    let wrong = messages.iter().filter(|output| output.contains("password is wrong")).count();
+    let wrong = messages.iter().filter(|output| output.contains(message("WRONG_PASSWORD"))).count();
     let locked = messages.iter().filter(|output| output.contains("locked")).count();
     assert_eq!(wrong, 5, "guesses that were looked at");
     assert_eq!(wrong + locked, messages.len(), "{messages:?}");

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use strongroom_tests::{Program, Region, program};
+use strongroom_tests::{Program, Region, message, program};
 
 use super::calling::{User, data, refusal};
 
@@ -46,7 +46,7 @@ fn an_address_and_the_ca_make_a_configuration_that_works_and_pins_the_cluster() 
         .replace(region.variable("CLUSTER_ID"), other.variable("CLUSTER_ID"));
     let moved = region.scratch.write("moved.json", moved);
     let output = refusal(&list(program("cloudhsm-cli").env("STRONGROOM_CONFIG", &moved)).output());
-    assert!(output.contains("pinned key"), "{output}");
+    assert!(output.contains(message("PINNED_KEY")), "{output}");
 }
 
 /// Scripts for AWS's tools keep working with each tool, even with options that have no effect here.
@@ -86,7 +86,7 @@ fn nothing_is_written_for_an_hsm_that_is_not_the_owners() {
     assert!(output.contains("certificate"), "{output}");
     let pin = "ab".repeat(32);
     let output = configure(&region.address, &["--hsm-ca-cert", ca, "--cluster-key", &pin]).fails();
-    assert!(output.contains("pinned key"), "{output}");
+    assert!(output.contains(message("PINNED_KEY")), "{output}");
     configure(&format!("{}:1", region.address), &["--hsm-ca-cert", ca]).fails();
     configure(&region.address, &[]).fails();
     assert!(!file.exists(), "nothing was written");

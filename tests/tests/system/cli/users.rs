@@ -1,7 +1,7 @@
 //! Users, passwords, lock-out, and visibility.
 
 use serde_json::{Value, json};
-use strongroom_tests::{Region, Scratch, program};
+use strongroom_tests::{Region, Scratch, message, program};
 
 use super::calling::{BOTH_MODES, Mode, User, anonymous, data, refusal, run, single};
 
@@ -40,7 +40,7 @@ fn users_are_created_listed_given_passwords_and_deleted_in_both_modes() {
         let third = User::new(&name, "crypto-user", "third-password");
         run(&region, &third, mode, &["key list".to_owned()]);
         let old = refusal(&single(&region, &second, "key list").output());
-        assert!(old.contains("password is wrong"), "{old}");
+        assert!(old.contains(message("WRONG_PASSWORD")), "{old}");
 
         let done =
             run(&region, &admin, mode, &[format!("user delete {user}"), "user list".to_owned()]);
@@ -59,7 +59,7 @@ fn five_failures_lock_a_user_and_an_admin_unlocks_it() {
     let wrong = User { password: "not-the-password".to_owned(), ..right.clone() };
     for attempt in 1..=5 {
         let output = refusal(&single(&region, &wrong, "key list").output());
-        assert!(output.contains("password is wrong"), "{attempt}: {output}");
+        assert!(output.contains(message("WRONG_PASSWORD")), "{attempt}: {output}");
     }
     for user in [&wrong, &right] {
         let output = refusal(&single(&region, user, "key list").output());
@@ -188,7 +188,7 @@ fn a_local_cloudhsm_is_activated_with_nothing_but_a_folder() {
     let users = data(&cli("user list").output());
     assert_eq!(listed(&users, "admin").expect("there")["role"], "admin");
     let again = cli("cluster activate").input("taken-over\ntaken-over\n").output();
-    assert!(refusal(&again).contains("active already"));
+    assert!(refusal(&again).contains(message("ACTIVE_ALREADY")));
 
     // From here on it is as any other: a user, a key.
     let admin = User::new("admin", "admin", "admin-password");

@@ -23,7 +23,7 @@ fn a_stored_password_that_was_refused_is_not_tried_again() {
         has(&audit_status().fails(), "dev-credentials was refused");
     }
     region.as_admin("admin", NEW_PASSWORD, "cluster mtls get-enforcement").ok();
-    assert!(!region.warnings().contains("locked the admin"));
+    assert!(!region.has_problem("admin-locked"));
 
     let file = region.dir().join("dev-credentials");
     let text = fs::read_to_string(&file).expect("made by up");
@@ -46,7 +46,7 @@ fn the_owner_unlocks_the_only_admin() {
     has(&unlock().arg("--sign-with").arg(&owner).fails(), "not a locked admin");
 
     lock_out();
-    has(&region.warnings(), "locked the admin admin");
+    has(&region.problems("admin-locked"), "locked the admin admin");
     has(&findings(region.program("strongroom")), "strongroom unlock");
     let stranger = region.dir().join("provisioner.key");
     has(&unlock().arg("--sign-with").arg(stranger).fails(), "not that of customerCA's key");

@@ -17,7 +17,9 @@ fn a_cluster_recovers_from_a_jump_by_itself() {
     use_a_key_during_a_jump(&region, &clock);
     region.wait_until("the key's next period", |_| use_key(&region).output().status.success());
     region.wait_until_equal();
-    assert!(!region.warnings().contains("clock"), "{}", region.warnings());
+    for kind in ["clock-offset", "cluster-time-stuck", "destruction-held"] {
+        assert_eq!(region.problems(kind), "");
+    }
     let tokens = region.admin("quorum token-sign list").text();
     assert!(!tokens.contains("registration"), "the correction has revived a token: {tokens}");
     start_many_clients(&region);
@@ -25,9 +27,9 @@ fn a_cluster_recovers_from_a_jump_by_itself() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn a_stuck_cluster_of_0_2_0_recovers_through_the_upgrade() {
-    let scratch = Scratch::new("released-programs");
-    let Some(old) = released_program("0.2.0", &scratch) else { return };
+    let Some(old) = released_program("0.2.0") else { return };
     let region = Region::made_by(&old, "clock-stuck", 3);
     let clock = AdjustableClock::new(&region.scratch);
     region.strongroom("down").ok();
@@ -39,11 +41,11 @@ fn a_stuck_cluster_of_0_2_0_recovers_through_the_upgrade() {
     }
 
     region.strongroom("upgrade").ok();
-    has(&region.warnings(), "time is stuck");
+    assert!(region.has_problem("cluster-time-stuck"), "{}", region.status());
     has(&use_key(&region).fails(), "as often as its policy allows");
     has(&region.strongroom("upgrade").arg("--raise").text(), "the log is at level 3");
     region.wait_until("the key's next period", |_| use_key(&region).output().status.success());
-    assert!(!region.warnings().contains("stuck"), "{}", region.warnings());
+    assert_eq!(region.problems("cluster-time-stuck"), "");
     region.make_key("afterwards").ok();
 }
 

@@ -1,7 +1,7 @@
 //! `cloudhsm-cli`: the commands on users, on quorums, and on the cluster.
 
 use serde_json::Value;
-use strongroom_tests::program;
+use strongroom_tests::{message, program};
 
 use super::cloudhsm_cli::Cli;
 use super::shape::assert_shape;
@@ -181,5 +181,5 @@ pub(crate) fn cluster(admin: &Cli) {
     let refused = admin.fails("cluster mtls set-enforcement --level cluster");
     assert!(refused.contains("trust anchor") || refused.contains("certificate"), "{refused}");
     let active = admin.fails("cluster activate --password another-password");
-    assert!(active.contains("active already"), "{active}");
+    assert!(active.contains(message("ACTIVE_ALREADY")), "{active}");
 }

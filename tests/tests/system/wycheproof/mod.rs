@@ -24,6 +24,7 @@ const FILES: &[&[File]] = &[symmetric::FILES, derivation::FILES, asymmetric::FIL
 type File = (&'static str, fn(&Caller<'_>) -> Row);
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn no_vector_of_an_offered_algorithm_gets_a_wrong_answer() {
     let token = LocalToken::initialised("wycheproof");
     // SAFETY: this binary has one test and no other thread yet.
@@ -52,6 +53,7 @@ fn no_vector_of_an_offered_algorithm_gets_a_wrong_answer() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn no_vector_of_a_brainpool_curve_gets_a_wrong_answer_from_three_hsms() {
     let region = Region::cluster("brainpool", 3);
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));

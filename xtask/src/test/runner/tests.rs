@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use super::*;
 use crate::run::{root, run};
 
-const ORDINARY: Scope = Scope { full: false, system: false };
-const SYSTEM_ONLY: Scope = Scope { full: false, system: true };
+const ORDINARY: Scope = Scope { extended: false, full: false, system: false };
+const SYSTEM_ONLY: Scope = Scope { extended: true, full: false, system: true };
 
 /// The compiled program, in a folder of its own.
 struct Fixture(Program);
@@ -70,7 +70,7 @@ fn a_crash_or_a_hang_at_exit_fails_the_run() {
     let crashed = fixture.run(ORDINARY, &["crashes_at_exit"]);
     assert_eq!(crashed.to_string(), "0 passed, 1 failed, 0 skipped");
     assert_failed(&crashed, "crashes_at_exit", "after its last test");
-    let impatient = TestRunner { timeout_s: 2, ..fixture.runner(ORDINARY) };
+    let impatient = TestRunner { timeout: Duration::from_secs(2), ..fixture.runner(ORDINARY) };
     assert_failed(&fixture.run_with(&impatient, &["hangs_at_exit"]), "hangs_at_exit", "time limit");
 }
 

@@ -216,6 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs clap's debug assertions: cargo xtask test --system"]
     fn the_grammar_is_consistent() {
         Options::command().debug_assert();
     }

@@ -316,6 +316,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs clap's debug assertions: cargo xtask test --system"]
     fn the_grammar_is_consistent() {
         CommandLine::command().debug_assert();
         InteractiveLine::command().debug_assert();
@@ -324,6 +325,7 @@ mod tests {
     /// `debug_assert` checks nothing unless clap itself was built with debug assertions.
     #[test]
     #[cfg(debug_assertions)]
+    #[ignore = "needs clap's debug assertions: cargo xtask test --system"]
     #[should_panic(expected = "must be unique")]
     fn clap_checks_grammars_in_this_build() {
         let flag = |id| clap::Arg::new(id).long("same");

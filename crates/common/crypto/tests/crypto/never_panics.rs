@@ -94,8 +94,12 @@ fn data() -> impl Strategy<Value = Vec<u8>> {
     length.prop_flat_map(|length| vec(any::<u8>(), length))
 }
 
+fn cases() -> u32 {
+    if std::env::var("STRONGROOM_FULL").is_ok_and(|value| value == "1") { 3000 } else { 750 }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 3000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: cases(), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn any_mechanism_with_any_key_and_parameter_and_data(

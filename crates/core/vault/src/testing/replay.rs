@@ -70,8 +70,13 @@ fn of_the_cluster(command: &Command) -> bool {
     )
 }
 
+/// The seeds differ from run to run, and the long form has more of them.
+fn cases() -> u32 {
+    if std::env::var("STRONGROOM_FULL").is_ok_and(|value| value == "1") { 1024 } else { 64 }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(256))]
+    #![proptest_config(ProptestConfig::with_cases(cases()))]
 
     #[test]
     fn the_records_of_all_changes_make_the_same_state((personality, entries) in log()) {

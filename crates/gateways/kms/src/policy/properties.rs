@@ -122,7 +122,10 @@ fn allows_no_more(after: &[Value], before: &[Value]) -> bool {
         .all(|(after, before)| rank(after) <= rank(before))
 }
 
+/// Only the long form runs all `cases`.
 fn config(cases: u32) -> ProptestConfig {
+    let is_full = std::env::var("STRONGROOM_FULL").is_ok_and(|value| value == "1");
+    let cases = if is_full { cases } else { cases / 4 };
     ProptestConfig {
         cases,
         rng_seed: RngSeed::Fixed(1),

@@ -144,6 +144,11 @@ fn fast_sets_give_the_known_signatures() {
 #[test]
 fn small_sets_give_the_known_signatures() {
     check(&[SlhDsaSet::Sha2_128s], 2);
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn slowest_sets_give_the_known_signatures() {
     check(&[SlhDsaSet::Sha2_192s, SlhDsaSet::Sha2_256s, SlhDsaSet::Shake128s], 1);
 }
 

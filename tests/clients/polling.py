@@ -1,0 +1,16 @@
+"""Waits for a condition without taking the processor from what it waits for."""
+
+import time
+
+
+def poll(condition, seconds):
+    """The condition's first true value, or its last one after `seconds`.
+
+    A check may start a program, so each pause is four times as long as the check before it, within limits.
+    """
+    deadline = time.monotonic() + seconds
+    while True:
+        begin = time.monotonic()
+        if (found := condition()) or begin > deadline:
+            return found
+        time.sleep(min(max(4 * (time.monotonic() - begin), 0.05), 1))

@@ -1,0 +1,223 @@
+//! `cargo xtask release-check`: every check that is too long for the gate, as items that can be run over many days.
+//!
+//! - `items`: what there is to run.
+//! - `record`: the file with each item's latest result.
+//! - `revision`: whether a result's commit still counts.
+//! - `status`: what is due, and in which order.
+//! - `execution`: runs items side by side.
+
+mod execution;
+mod items;
+mod record;
+mod revision;
+mod status;
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use self::execution::Executor;
+use self::items::{Item, Requirement};
+use self::record::{Entry, Record};
+use self::status::{CommitAge, Status};
+use crate::run::{Result, at, cores, root, set_verbose, stdout_of};
+
+/// The release that benchmarks and the random operator compare today's programs with.
+pub(crate) const LAST_RELEASE: &str = "0.4.0";
+
+/// The archive of its programs, if this machine has it and can run them.
+pub(crate) fn released_programs() -> Option<PathBuf> {
+    let archive = root().join("../shared/released").join(LAST_RELEASE).join("bin.tar.xz");
+    (archive.exists() && cfg!(target_arch = "x86_64")).then_some(archive)
+}
+
+#[derive(Default)]
+struct Options {
+    lists: bool,
+    is_verbose: bool,
+    deadline: Option<Instant>,
+    /// Passes from this commit on count. By default only those of the checked-out code do.
+    since: Option<String>,
+    names: Vec<String>,
+}
+
+impl Options {
+    fn parse(arguments: &[String]) -> Result<Self> {
+        let (mut options, mut arguments) = (Self::default(), arguments.iter());
+        while let Some(argument) = arguments.next() {
+            match argument.as_str() {
+                "--list" => options.lists = true,
+                "--verbose" => options.is_verbose = true,
+                "--minutes" => {
+                    let minutes = arguments.next().and_then(|it| it.parse::<u32>().ok());
+                    let minutes = minutes
+                        .filter(|it| *it > 0)
+                        .ok_or("--minutes wants a whole number from 1 on")?;
+                    options.deadline =
+                        Some(Instant::now() + Duration::from_secs(60 * u64::from(minutes)));
+                }
+                "--since" => {
+                    options.since =
+                        Some(revision::resolve(arguments.next().ok_or("--since wants a commit")?)?);
+                }
+                option if option.starts_with('-') => {
+                    return Err(format!(
+                        "release-check takes --list, --minutes, --since and --verbose, and not {option}"
+                    ));
+                }
+                name => options.names.push(name.to_owned()),
+            }
+        }
+        Ok(options)
+    }
+}
+
+/// Judges entries against the checked-out code and this machine. Each question to git or the machine is asked once.
+struct Assessor {
+    commit: String,
+    since: Option<String>,
+    ages: RefCell<HashMap<String, CommitAge>>,
+    unmet: Vec<(Requirement, String)>,
+}
+
+impl Assessor {
+    fn new(since: Option<String>) -> Result<Self> {
+        let unmet = Requirement::ALL.into_iter().filter_map(|it| Some((it, it.unmet()?))).collect();
+        Ok(Self { commit: revision::current()?, since, ages: RefCell::default(), unmet })
+    }
+
+    fn entry<'a>(&self, record: &'a Record, item: &Item) -> Option<(&'a Entry, CommitAge)> {
+        let entry = record.get(&item.name)?;
+        let age = *self.ages.borrow_mut().entry(entry.commit.clone()).or_insert_with(|| {
+            let is_same_code = revision::is_same_code(&entry.commit, &self.commit);
+            let is_since = |since: &String| revision::is_since(&entry.commit, since);
+            CommitAge {
+                is_same_code,
+                is_recent: is_same_code || self.since.as_ref().is_some_and(is_since),
+            }
+        });
+        Some((entry, age))
+    }
+
+    fn unmet(&self, item: &Item) -> Option<String> {
+        let unmet =
+            self.unmet.iter().find(|(requirement, _)| item.requirements.contains(requirement));
+        unmet.map(|(_, reason)| reason.clone())
+    }
+
+    fn status(&self, record: &Record, item: &Item) -> Status {
+        Status::of(self.entry(record, item), self.unmet(item))
+    }
+}
+
+/// `[--minutes N] [--since COMMIT] [--list] [--verbose] [NAME…]`. It succeeds only if all selected items have passed.
+pub(crate) fn release_check(arguments: &[String]) -> Result {
+    let options = Options::parse(arguments)?;
+    set_verbose(options.is_verbose);
+    let _lock = (!options.lists).then(lock).transpose()?;
+    let items = items::all()?;
+    let selected = select(&items, &options.names)?;
+    let assessor = Assessor::new(options.since.clone())?;
+    let mut record = record::read()?;
+    record.retain(|name, _| items.iter().any(|item| item.name == *name));
+    if !options.lists {
+        run(&selected, &options, &assessor, &mut record)?;
+    }
+    report(&selected, &options, &assessor, &record)
+}
+
+/// Two runs would overwrite each other's packages and results.
+fn lock() -> Result<File> {
+    let path = root().join("target/release-check.lock");
+    let file = File::create(&path).map_err(at(&path))?;
+    file.try_lock()
+        .map_err(|e| format!("another release-check runs in this folder: wait for it ({e})"))?;
+    Ok(file)
+}
+
+fn select<'a>(items: &'a [Item], names: &[String]) -> Result<Vec<&'a Item>> {
+    let matches = |item: &Item, name: &String| item.name.contains(name.as_str());
+    if let Some(name) = names.iter().find(|name| !items.iter().any(|item| matches(item, name))) {
+        return Err(format!("no item has {name} in its name: `--list --verbose` shows them all"));
+    }
+    let is_selected = |item: &&Item| names.is_empty() || names.iter().any(|it| matches(item, it));
+    Ok(items.iter().filter(is_selected).collect())
+}
+
+fn run(selected: &[&Item], options: &Options, assessor: &Assessor, record: &mut Record) -> Result {
+    let mut due = selected.to_vec();
+    let is_named = !options.names.is_empty();
+    due.retain(|item| {
+        assessor.unmet(item).is_none() && (is_named || assessor.status(record, item).is_due())
+    });
+    // Among equals, those that share the cores stay together.
+    due.sort_by_cached_key(|item| {
+        (assessor.status(record, item), item.tests.is_none(), item.usage)
+    });
+    if due.is_empty() {
+        return Ok(());
+    }
+    eprintln!("Items to run on {}: {}.", assessor.commit, due.len());
+    let (before, machine) = (record.clone(), machine());
+    let estimate =
+        |item: &Item| Duration::from_secs(before.get(&item.name).map_or(0, |it| it.seconds));
+    Executor::prepare(&due, options.deadline)?.run_all(
+        &due,
+        estimate,
+        |item, (result, note), duration| {
+            let entry = Entry {
+                result,
+                commit: revision::tested(&assessor.commit),
+                ended: stdout_of(Command::new("date").args(["-u", "+%F %R"]))?,
+                seconds: duration.as_secs(),
+                machine: machine.clone(),
+                note,
+            };
+            eprintln!("{:6} s  {:11} {}", entry.seconds, result.name(), item.name);
+            record.insert(item.name.clone(), status::merge(assessor.entry(&before, item), entry));
+            record::write(record)
+        },
+    )
+}
+
+/// Prints the items that have not passed, and the totals. A run only counts the stale ones.
+fn report(selected: &[&Item], options: &Options, assessor: &Assessor, record: &Record) -> Result {
+    let mut statuses: Vec<_> =
+        selected.iter().map(|item| (assessor.status(record, item), &item.name)).collect();
+    statuses.sort();
+    for (status, name) in &statuses {
+        let is_shown = match status {
+            Status::Passed => options.lists && options.is_verbose,
+            Status::NeverRun | Status::Outdated(_) => options.lists,
+            Status::Unavailable(_) => options.lists || !options.names.is_empty(),
+            Status::FailedEarlier | Status::Failed => true,
+        };
+        let reason = match (status, record.get(*name)) {
+            (Status::Unavailable(unmet), _) => unmet.clone(),
+            (_, None) => "never run".to_owned(),
+            (_, Some(Entry { result, commit, seconds, note, .. })) => {
+                format!("{} on {commit} after {seconds} s; {note}", result.name())
+            }
+        };
+        if is_shown {
+            println!("{:11} {name}: {}", status.word(), reason.trim_end_matches("; "));
+        }
+    }
+    let count = |word| statuses.iter().filter(|(status, _)| status.word() == word).count();
+    let totals =
+        ["passed", "failed", "stale", "unavailable"].map(|it| format!("{} {it}", count(it)));
+    println!("Items on {}: {}.", assessor.commit, totals.join(", "));
+    if count("passed") == statuses.len() { Ok(()) } else { Err(String::new()) }
+}
+
+/// The processor and its number of cores.
+fn machine() -> String {
+    let processors = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let model = processors.lines().find(|line| line.starts_with("model name"));
+    let model =
+        model.and_then(|line| line.split_once(':')).map_or(std::env::consts::ARCH, |it| it.1);
+    format!("{}, {} cores", model.trim(), cores())
+}
