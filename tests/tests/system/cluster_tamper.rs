@@ -79,7 +79,6 @@ fn damage(path: &Path) {
     std::fs::write(path, bytes).expect("a damaged store");
 }
 
-/// Starts an HSM as it was started before, with a tamper input.
 /// The node needs its secrets for each write, so it fails while they are still being destroyed on disk.
 #[test]
 fn tamper_input_destroys_the_secrets_on_a_slow_disk_during_changes() {
@@ -106,6 +105,7 @@ fn tamper_input_destroys_the_secrets_on_a_slow_disk_during_changes() {
     module.finalize().expect("C_Finalize");
 }
 
+/// Starts an HSM as it was started before, with a tamper input.
 fn start(command: &[String], input: &Path) -> Child {
     let input = ["--tamper-input".to_owned(), input.display().to_string()];
     spawn(&[command, &input].concat())

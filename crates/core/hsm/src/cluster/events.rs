@@ -65,6 +65,7 @@ impl NodeObserver for NodeEventHandler {
             .spawn(move || ended(&hsm, why, membership));
         if let Err(e) = spawned {
             tracing::error!("exiting: cannot start a thread to rejoin the cluster: {e}");
+            let _until_the_abort = crate::data_dir::zeroise::exclude_zeroisation();
             std::process::abort();
         }
     }

@@ -34,7 +34,7 @@ const RECORD_BYTES_MAX: u64 = 4096;
 
 /// Keeps a zeroisation from starting, and never returns if one is under way.
 ///
-/// Take it before you abort the process. The node fails once the secrets are gone from memory, and an abort at that
+/// Take it before you end the process. The node fails once the secrets are gone from memory, and an abort at that
 /// moment would leave them on disk.
 pub(crate) fn exclude_zeroisation() -> MutexGuard<'static, ()> {
     static ZEROISATION: Mutex<()> = Mutex::new(());
@@ -56,12 +56,17 @@ impl Zeroiser {
     /// more. The store's file stays, as ciphertext without a key.
     pub(crate) fn zeroise(&self, reason: &str) -> ! {
         let _until_the_exit = exclude_zeroisation();
+        self.destroy(reason);
+        std::process::exit(EXIT_ZEROISED.into())
+    }
+
+    /// Signs the record and destroys the secrets. It logs a failed step and goes on.
+    fn destroy(&self, reason: &str) {
         self.record(reason);
         match self.secrets.destroy() {
             Ok(()) => tracing::error!("the secrets of this HSM are destroyed"),
             Err(e) => tracing::error!("destroyed the secrets in memory, but not on disk: {e}"),
         }
-        std::process::exit(EXIT_ZEROISED.into())
     }
 
     /// Signs the record and destroys the secrets on disk. They stay in memory, so the process can go on until it ends.
@@ -69,6 +74,7 @@ impl Zeroiser {
     /// # Errors
     /// If something of them may be left on disk.
     pub(crate) fn destroy_on_disk(&self, reason: &str) -> Result<(), Error> {
+        let _until_done = exclude_zeroisation();
         self.record(reason);
         Ok(self.secrets.destroy_on_disk()?)
     }

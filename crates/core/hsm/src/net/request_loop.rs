@@ -149,6 +149,7 @@ fn run<S: RequestHandler>(
         // A self-test has failed, so no result can be trusted.
         if let Some(name) = strongroom_crypto::broken() {
             tracing::error!("the {name} failed: this HSM is exiting");
+            let _until_the_exit = crate::data_dir::zeroise::exclude_zeroisation();
             std::process::exit(1);
         }
         sent?;

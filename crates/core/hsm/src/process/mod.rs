@@ -31,7 +31,7 @@ use crate::cluster::{hand_over, rejoin};
 use crate::config::mode_name;
 use crate::data_dir::membership::Membership;
 use crate::data_dir::seal::{OpenedSeal, load_secrets};
-use crate::data_dir::zeroise::{refuse_zeroised, watch_tamper_input};
+use crate::data_dir::zeroise::{exclude_zeroisation, refuse_zeroised, watch_tamper_input};
 use crate::hsm::device::{Device, DeviceLocation};
 use crate::hsm::{Components, Hsm, Member};
 use crate::os::detach::ParentLink;
@@ -101,6 +101,7 @@ impl RunningHsm {
         }
         drop(peers);
         runtime.shutdown_timeout(RUNTIME_TIMEOUT);
+        drop(exclude_zeroisation());
         tracing::info!("stopped");
         result
     }
