@@ -215,8 +215,8 @@ pub struct OwnerCertificates<'a> {
 pub enum ReplacementOutcome {
     /// The new HSM serves.
     Serving,
-    /// The new HSM's host is lost too, so it needs a replacement of its own.
-    HostLost(String),
+    /// The new HSM is lost too, or its host is, so it needs a replacement of its own.
+    Lost(String),
 }
 
 /// The result of removing an HSM.

@@ -333,12 +333,16 @@ impl Provisioner for ProcessProvisioner {
         }
         stop_point("replace-hsm:described");
         self.reconcile(&cluster_dir, &mut description)?;
-        let host = description.hsm(&new.hsm_id)?.host.as_deref();
+        let is_lost = || {
+            let Ok(hsm) = description.hsm(&new.hsm_id) else { return true };
+            let status = driver::status(&cluster_dir, hsm);
+            status.is_ok_and(|status| status.state() == HsmState::Retired)
+                || cluster_dir.zeroised_record(hsm).exists()
+                || self.hosts.has_lost(hsm.host.as_deref())
+        };
         match self.check_serving(&cluster_dir, &description, &new.hsm_id) {
             Ok(()) => Ok(ReplacementOutcome::Serving),
-            Err(e) if self.hosts.has_lost(host) => {
-                Ok(ReplacementOutcome::HostLost(e.message().to_owned()))
-            }
+            Err(e) if is_lost() => Ok(ReplacementOutcome::Lost(e.message().to_owned())),
             Err(e) => Err(ProvisionError::Transient(format!(
                 "its successor {} does not serve yet: {}",
                 new.hsm_id,

@@ -61,17 +61,17 @@ impl WorkerState {
     pub(super) fn back_up_last_hsm(
         &self,
         cluster: &Cluster,
-        hsm: &Hsm,
+        hsm_id: &str,
     ) -> Result<(), ProvisionError> {
         let Some(store) = &self.store else { return Ok(()) };
         let found = self.provisioner.cluster_health(&cluster.id);
-        let health = found.hsms.iter().find(|(id, _)| *id == hsm.id).map(|(_, health)| health);
+        let health = found.hsms.iter().find(|(id, _)| id == hsm_id).map(|(_, health)| health);
         // The watch may not have seen the activation yet.
         let is_active = found.active || cluster.state == ClusterState::Active;
         match health.filter(|_| is_active) {
             None | Some(HsmHealth::Lost(_) | HsmHealth::HostLost(_)) => return Ok(()),
             Some(HsmHealth::Down(_)) => {
-                self.provisioner.restart_hsm(&cluster.id, &hsm.id).map_err(|failure| {
+                self.provisioner.restart_hsm(&cluster.id, hsm_id).map_err(|failure| {
                     ProvisionError::Transient(format!(
                         "The last HSM must run for a final backup; to give its keys up, delete its data directory. {}",
                         failure.message()

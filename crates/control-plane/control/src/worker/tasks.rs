@@ -213,16 +213,20 @@ impl WorkerState {
         let hsms = self.state.read(|state| Hsm::of_cluster(state, &cluster.id))?;
         if hsms.iter().all(|other| other.id == hsm.id || other.state == HsmState::CreateInProgress)
         {
-            self.back_up_last_hsm(cluster, &hsm)?;
+            for hsm_id in std::iter::once(&hsm.id).chain(&task.successor) {
+                self.back_up_last_hsm(cluster, hsm_id)?;
+            }
         }
         let removed = self.provisioner.remove_hsm(&cluster.id, &hsm.id);
+        let mut parked = (matches!(removed, Ok(RemovalOutcome::Parked))).then(|| hsm.id.clone());
         // Also after a refusal: the API does not list the successor, so it must not get the keys.
         if let (Some(successor), Ok(_) | Err(ProvisionError::Refused(_))) =
             (&task.successor, &removed)
+            && self.provisioner.remove_hsm(&cluster.id, successor)? == RemovalOutcome::Parked
         {
-            self.provisioner.remove_hsm(&cluster.id, successor)?;
+            parked = Some(successor.clone());
         }
-        let removed = match removed {
+        match removed {
             Err(ProvisionError::Refused(reason)) => {
                 tracing::warn!(cluster = cluster.id, hsm = hsm.id, "{DELETION_REFUSED}{reason}");
                 let message = Some(state_message(&format!("{DELETION_REFUSED}{reason}")));
@@ -233,8 +237,8 @@ impl WorkerState {
         };
         stop_point("delete-hsm:removed");
         self.end(task, |state| {
-            if removed == RemovalOutcome::Parked {
-                change(state, &cluster.id, |now| now.parked_hsm = Some(hsm.id.clone()))?;
+            if parked.is_some() {
+                change(state, &cluster.id, |now| now.parked_hsm = parked)?;
             }
             hsm.delete(state)
         })
@@ -259,8 +263,8 @@ impl WorkerState {
         let place = self.place(&hsm, successor);
         let (now, message) = match self.provisioner.replace_hsm(&cluster.id, &hsm.id, &place)? {
             ReplacementOutcome::Serving => (HsmState::Active, None),
-            // The watch finds another host for it.
-            ReplacementOutcome::HostLost(message) => {
+            // The watch replaces it in turn.
+            ReplacementOutcome::Lost(message) => {
                 (HsmState::Degraded, Some(state_message(&message)))
             }
         };

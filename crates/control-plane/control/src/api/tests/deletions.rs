@@ -134,12 +134,12 @@ fn replacement_waits_for_its_successor_and_holds_up_no_other_task() {
 }
 
 #[test]
-fn successor_on_a_lost_host_is_degraded() {
+fn lost_successor_is_degraded() {
     let world = World::new();
     let (cluster, first) = world.active();
     let lost = world.hsm(&cluster);
     *world.fake.replacement.lock().unwrap() =
-        Some(Ok(crate::ReplacementOutcome::HostLost("no answer".to_owned())));
+        Some(Ok(crate::ReplacementOutcome::Lost("no answer".to_owned())));
     world.set_health(&lost, HsmHealth::Lost("zeroised".to_owned()));
     world.work.finish();
     let hsms = world.hsms(&cluster);
