@@ -73,6 +73,8 @@ pub(crate) fn supervise(arguments: &[String]) -> Result {
     };
     let timeout =
         Duration::from_millis(timeout_ms.parse().map_err(|e| format!("{timeout_ms}: {e}"))?);
+    // `pkill xtask` must leave it running, so that it can end the others.
+    let _ = fs::write("/proc/self/comm", "test-supervisor");
     set_child_subreaper(Some(getpid())).map_err(|e| format!("cannot adopt orphans: {e}"))?;
     let child = Command::new(program)
         .args(arguments)

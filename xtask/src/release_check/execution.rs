@@ -46,6 +46,23 @@ impl Executor {
         Ok(Self { scope, environment, programs, deadline })
     }
 
+    /// Fails if a built whole-system test belongs to none of these items.
+    pub(super) fn check_coverage(&self, items: &[Item]) -> Result {
+        let selections = items.iter().filter_map(|item| item.tests.as_ref());
+        let selections: Vec<_> =
+            selections.filter(|it| !matches!(it, TestSelection::Crates)).collect();
+        for program in self.programs.iter().filter(|program| program.name() == SYSTEM) {
+            let tests = test::list(program, &[])?;
+            if let Some(test) = tests.iter().find(|test| !selections.iter().any(|it| it.has(test)))
+            {
+                return Err(format!(
+                    "{test} belongs to no item: teach xtask/src/test/declared.rs its form"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Starts the items in their order, except those whose `estimate` exceeds the remaining time. `finished` gets each
     /// verdict and duration.
     pub(super) fn run_all(

@@ -93,7 +93,8 @@ impl Assessor {
         let entry = record.get(&item.name)?;
         let age = *self.ages.borrow_mut().entry(entry.commit.clone()).or_insert_with(|| {
             let is_same_code = revision::is_same_code(&entry.commit, &self.commit);
-            let is_since = |since: &String| revision::is_since(&entry.commit, since);
+            let is_since =
+                |since: &String| revision::is_between(since, &entry.commit, &self.commit);
             CommitAge {
                 is_same_code,
                 is_recent: is_same_code || self.since.as_ref().is_some_and(is_since),
@@ -124,7 +125,7 @@ pub(crate) fn release_check(arguments: &[String]) -> Result {
     let mut record = record::read()?;
     record.retain(|name, _| items.iter().any(|item| item.name == *name));
     if !options.lists {
-        run(&selected, &options, &assessor, &mut record)?;
+        run(&items, &selected, &options, &assessor, &mut record)?;
     }
     report(&selected, &options, &assessor, &record)
 }
@@ -147,7 +148,13 @@ fn select<'a>(items: &'a [Item], names: &[String]) -> Result<Vec<&'a Item>> {
     Ok(items.iter().filter(is_selected).collect())
 }
 
-fn run(selected: &[&Item], options: &Options, assessor: &Assessor, record: &mut Record) -> Result {
+fn run(
+    items: &[Item],
+    selected: &[&Item],
+    options: &Options,
+    assessor: &Assessor,
+    record: &mut Record,
+) -> Result {
     let mut due = selected.to_vec();
     let is_named = !options.names.is_empty();
     due.retain(|item| {
@@ -164,23 +171,21 @@ fn run(selected: &[&Item], options: &Options, assessor: &Assessor, record: &mut 
     let (before, machine) = (record.clone(), machine());
     let estimate =
         |item: &Item| Duration::from_secs(before.get(&item.name).map_or(0, |it| it.seconds));
-    Executor::prepare(&due, options.deadline)?.run_all(
-        &due,
-        estimate,
-        |item, (result, note), duration| {
-            let entry = Entry {
-                result,
-                commit: revision::tested(&assessor.commit),
-                ended: stdout_of(Command::new("date").args(["-u", "+%F %R"]))?,
-                seconds: duration.as_secs(),
-                machine: machine.clone(),
-                note,
-            };
-            eprintln!("{:6} s  {:11} {}", entry.seconds, result.name(), item.name);
-            record.insert(item.name.clone(), status::merge(assessor.entry(&before, item), entry));
-            record::write(record)
-        },
-    )
+    let executor = Executor::prepare(&due, options.deadline)?;
+    executor.check_coverage(items)?;
+    executor.run_all(&due, estimate, |item, (result, note), duration| {
+        let entry = Entry {
+            result,
+            commit: revision::tested(&assessor.commit),
+            ended: stdout_of(Command::new("date").args(["-u", "+%F %R"]))?,
+            seconds: duration.as_secs(),
+            machine: machine.clone(),
+            note,
+        };
+        eprintln!("{:6} s  {:11} {}", entry.seconds, result.name(), item.name);
+        record.insert(item.name.clone(), status::merge(assessor.entry(&before, item), entry));
+        record::write(record)
+    })
 }
 
 /// Prints the items that have not passed, and the totals. A run only counts the stale ones.

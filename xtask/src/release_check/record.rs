@@ -87,16 +87,23 @@ pub(super) fn write(record: &Record) -> Result {
 }
 
 fn parse(text: &str) -> Result<Record> {
-    let rows = text.lines().enumerate().skip_while(|(_, line)| !line.starts_with("|-")).skip(1);
-    let parsed = rows.filter(|(_, line)| !line.trim().is_empty()).map(|(number, line)| {
-        parse_row(line).ok_or_else(|| {
-            format!(
-                "{FILE}:{}: this is no result. Delete the line, or restore the file",
-                number + 1
-            )
-        })
-    });
-    parsed.collect()
+    let is_rule = |line: &str| line.contains('-') && line.chars().all(|it| "|-: ".contains(it));
+    let mut lines = text.lines().zip(1..);
+    lines
+        .find(|(line, _)| is_rule(line))
+        .ok_or(format!("{FILE} has no table: restore the file"))?;
+    let mut record = Record::new();
+    for (line, number) in lines.filter(|(line, _)| !line.trim().is_empty()) {
+        let (item, entry) = parse_row(line).ok_or(format!(
+            "{FILE}:{number}: this is no result. Delete the line, or restore the file"
+        ))?;
+        if record.insert(item, entry).is_some() {
+            return Err(format!(
+                "{FILE}:{number}: this item is listed twice. Delete its older result"
+            ));
+        }
+    }
+    Ok(record)
 }
 
 fn parse_row(line: &str) -> Option<(String, Entry)> {
@@ -144,6 +151,15 @@ pub(super) mod tests {
         let record = Record::from(entries);
         assert_eq!(parse(&format(&record)).unwrap(), record);
         assert_eq!(parse(&format(&record).replace('\n', "\r\n")).unwrap(), record);
+    }
+
+    #[test]
+    fn edited_record_is_never_misread() {
+        let record = Record::from([("x".to_owned(), entry(ItemResult::Failed, "abc", ""))]);
+        let text = format(&record);
+        assert_eq!(parse(&text.replace("|---", "| --- ")).unwrap(), record);
+        assert!(parse(&format!("{text}{}\n", text.lines().last().unwrap())).is_err());
+        assert!(parse("").is_err());
     }
 
     #[test]

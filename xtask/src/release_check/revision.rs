@@ -40,10 +40,10 @@ pub(super) fn is_same_code(first: &str, second: &str) -> bool {
         && without_record(&["diff", "--quiet", first, second]).is_ok()
 }
 
-/// Whether `commit` is in the checked-out history, and `since` or later.
-pub(super) fn is_since(commit: &str, since: &str) -> bool {
+/// Whether `commit` lies in the history from `since` to `current`, and neither has uncommitted changes.
+pub(super) fn is_between(since: &str, commit: &str, current: &str) -> bool {
     let precedes = |a, b| git(&["merge-base", "--is-ancestor", a, b]).is_ok();
-    is_plain(commit) && precedes(since, commit) && precedes(commit, "HEAD")
+    is_plain(commit) && is_plain(current) && precedes(since, commit) && precedes(commit, current)
 }
 
 /// The commit that a user has named.

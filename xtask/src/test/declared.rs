@@ -49,7 +49,7 @@ fn parse(module: &str, text: &str) -> Vec<DeclaredTest> {
             } else {
                 tests.push(DeclaredTest { name: None, reason: found.to_owned() });
             }
-        } else if line.starts_with("on_every_token!(") || line.trim_start() == "#[test]" {
+        } else if line.starts_with("on_every_token!(") || line.contains("#[test]") {
             tests.push(DeclaredTest { name: None, reason: String::new() });
         } else if let Some(rest) = line.strip_prefix("fn ").filter(|_| is_test) {
             let name = Some(format!("{module}::{}", rest.split('(').next().unwrap_or_default()));

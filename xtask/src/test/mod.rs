@@ -17,7 +17,7 @@ use std::path::PathBuf;
 
 use self::ordinary_user::OrdinaryUser;
 pub(crate) use self::programs::Program;
-pub(crate) use self::runner::{FULL_TIMEOUT, SYSTEM, TestRunner};
+pub(crate) use self::runner::{FULL_TIMEOUT, SYSTEM, TestRunner, list};
 pub(crate) use self::summary::Summary;
 pub(crate) use self::times::Times;
 pub(crate) use self::wanted::Wanted;

@@ -281,7 +281,7 @@ impl<'a> Group<'a> {
 }
 
 /// The names of a program's tests.
-fn list(program: &Program, options: &[&str]) -> Result<Vec<String>> {
+pub(crate) fn list(program: &Program, options: &[&str]) -> Result<Vec<String>> {
     let listed = stdout_of(program.command().args(["--list", "--format", "terse"]).args(options))?;
     Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
 }
