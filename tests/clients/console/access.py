@@ -3,6 +3,7 @@
 import csv
 import http.server
 import threading
+import time
 
 from browser import *
 

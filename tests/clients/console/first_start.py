@@ -3,6 +3,8 @@
 The long form goes on with approvals and backups.
 """
 
+import time
+
 from browser import *
 
 PASSWORD = "a-test-password"

@@ -2,6 +2,7 @@
 
 import itertools
 import re
+import time
 
 from browser import *
 import messages

@@ -15,7 +15,7 @@ from machine import RELEASED
 from processes import drop_packets
 from report import log, require
 
-RELEASED_LEVEL = 2
+RELEASED_LEVEL = 3
 
 
 class Spare:

@@ -70,18 +70,18 @@ with case("restore_refuses_beside_an_earlier_successor"):
     refused("name empty servers", "restore", first, successor, "--dir", "copy", "--copy", *options)
     strongroom("restore", first, spare, "--dir", "again", "--force", *options)
 
-with case("cluster_that_a_released_version_restored_is_noticed"):
-    released = os.environ["RELEASED_PROGRAM"]
-    production, staging = (new_server("d", program=released) for _ in range(2))
-    strongroom("init", production, "--dir", "d", *INIT, program=released)
-    strongroom("restore", max(Path("d-disk").glob("*/*.backup")), *restore("d", staging)[2:], program=released)
-    for server in [production, staging]:
-        server.stop()
-        server.program = os.environ["STRONGROOM"]
-        server.start()
-    wait_for("the warning", lambda: make_key("d-new", "staged") or problems("d", "cluster-diverged"))
-    assert next(staging.dir.glob("hsms/*")).name not in strongroom("backup", "list", "--dir", "d")
-    refused(messages.DIVERGED, "restore", "d-disk", Server(), "--dir", "d-copy", "--copy", "--kit", "d/recovery-kit", *OWNER)
+if released := os.environ.get("RELEASED_PROGRAM"):
+    with case("cluster_that_a_released_version_restored_is_noticed"):
+        production, staging = (new_server("d", program=released) for _ in range(2))
+        strongroom("init", production, "--dir", "d", *INIT, program=released)
+        strongroom("restore", max(Path("d-disk").glob("*/*.backup")), *restore("d", staging)[2:], program=released)
+        for server in [production, staging]:
+            server.stop()
+            server.program = os.environ["STRONGROOM"]
+            server.start()
+        wait_for("the warning", lambda: make_key("d-new", "staged") or problems("d", "cluster-diverged"))
+        assert next(staging.dir.glob("hsms/*")).name not in strongroom("backup", "list", "--dir", "d")
+        refused(messages.DIVERGED, "restore", "d-disk", Server(), "--dir", "d-copy", "--copy", "--kit", "d/recovery-kit", *OWNER)
 
 with case("later_backup_without_a_change_is_no_divergence"):
     lost, survivor = servers = [new_server("e") for _ in range(2)]

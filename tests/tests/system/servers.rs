@@ -178,6 +178,12 @@ fn lost_site_is_restored_from_seaweedfs() {
 
 #[test]
 fn backups_of_another_branch_neither_count_nor_expire() {
+    run("diverged_backups");
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn cluster_that_0_3_0_restored_counts_as_another_branch() {
     let Some(old) = released_program("0.3.0") else { return };
     run_with("diverged_backups", |script| script.env("RELEASED_PROGRAM", &old));
 }
