@@ -205,6 +205,16 @@ mod tests {
     }
 
     #[test]
+    fn backup_from_before_a_rollback_neither_counts_nor_expires() {
+        let abandoned = name(0, 8, Change);
+        let mut catalog = catalog(at(0, 9), [abandoned.clone()]);
+        assert_eq!(catalog.saved_position(), Some(at(0, 8)));
+        catalog.notes.rolled_back.insert(abandoned.text);
+        assert_eq!(catalog.saved_position(), None);
+        assert!(catalog.expired(&name(0, 9, Change), 1).is_empty());
+    }
+
+    #[test]
     fn lost_majoritys_backups_diverge_and_stay() {
         let recovered = BackupPosition { fence: 1, ..at(0, 9) };
         let mut catalog = catalog(recovered, [name(0, 5, Manual), name(0, 6, Manual)]);
