@@ -19,14 +19,14 @@ const SLOTS_PER_CORE: usize = 2;
 pub(super) type Verdict = (ItemResult, String);
 
 /// The built product and test programs.
-pub(super) struct Executor {
+pub(super) struct ItemRunner {
     scope: Scope,
     environment: Environment,
     programs: Vec<Program>,
     deadline: Option<Instant>,
 }
 
-impl Executor {
+impl ItemRunner {
     /// Gets the tools, and builds what these items need.
     pub(super) fn prepare(items: &[&Item], deadline: Option<Instant>) -> Result<Self> {
         let scope = Scope { extended: true, full: true, system: debian::is_root() };

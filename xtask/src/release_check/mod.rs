@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use self::execution::Executor;
+use self::execution::ItemRunner;
 use self::items::{Item, Requirement};
 use self::record::{Entry, Record};
 use self::status::{CommitAge, Status};
@@ -76,14 +76,14 @@ impl Options {
 }
 
 /// Judges entries against the checked-out code and this machine. Each question to git or the machine is asked once.
-struct Assessor {
+struct StatusResolver {
     commit: String,
     since: Option<String>,
     ages: RefCell<HashMap<String, CommitAge>>,
     unmet: Vec<(Requirement, String)>,
 }
 
-impl Assessor {
+impl StatusResolver {
     fn new(since: Option<String>) -> Result<Self> {
         let unmet = Requirement::ALL.into_iter().filter_map(|it| Some((it, it.unmet()?))).collect();
         Ok(Self { commit: revision::current()?, since, ages: RefCell::default(), unmet })
@@ -121,13 +121,13 @@ pub(crate) fn release_check(arguments: &[String]) -> Result {
     let _lock = (!options.lists).then(lock).transpose()?;
     let items = items::all()?;
     let selected = select(&items, &options.names)?;
-    let assessor = Assessor::new(options.since.clone())?;
+    let resolver = StatusResolver::new(options.since.clone())?;
     let mut record = record::read()?;
     record.retain(|name, _| items.iter().any(|item| item.name == *name));
     if !options.lists {
-        run(&items, &selected, &options, &assessor, &mut record)?;
+        run(&items, &selected, &options, &resolver, &mut record)?;
     }
-    report(&selected, &options, &assessor, &record)
+    report(&selected, &options, &resolver, &record)
 }
 
 /// Two runs would overwrite each other's packages and results.
@@ -152,46 +152,51 @@ fn run(
     items: &[Item],
     selected: &[&Item],
     options: &Options,
-    assessor: &Assessor,
+    resolver: &StatusResolver,
     record: &mut Record,
 ) -> Result {
     let mut due = selected.to_vec();
     let is_named = !options.names.is_empty();
     due.retain(|item| {
-        assessor.unmet(item).is_none() && (is_named || assessor.status(record, item).is_due())
+        resolver.unmet(item).is_none() && (is_named || resolver.status(record, item).is_due())
     });
     // Among equals, those that share the cores stay together.
     due.sort_by_cached_key(|item| {
-        (assessor.status(record, item), item.tests.is_none(), item.usage)
+        (resolver.status(record, item), item.tests.is_none(), item.usage)
     });
     if due.is_empty() {
         return Ok(());
     }
-    eprintln!("Items to run on {}: {}.", assessor.commit, due.len());
+    eprintln!("Items to run on {}: {}.", resolver.commit, due.len());
     let (before, machine) = (record.clone(), machine());
     let estimate =
         |item: &Item| Duration::from_secs(before.get(&item.name).map_or(0, |it| it.seconds));
-    let executor = Executor::prepare(&due, options.deadline)?;
-    executor.check_coverage(items)?;
-    executor.run_all(&due, estimate, |item, (result, note), duration| {
+    let item_runner = ItemRunner::prepare(&due, options.deadline)?;
+    item_runner.check_coverage(items)?;
+    item_runner.run_all(&due, estimate, |item, (result, note), duration| {
         let entry = Entry {
             result,
-            commit: revision::tested(&assessor.commit),
+            commit: revision::tested(&resolver.commit),
             ended: stdout_of(Command::new("date").args(["-u", "+%F %R"]))?,
             seconds: duration.as_secs(),
             machine: machine.clone(),
             note,
         };
         eprintln!("{:6} s  {:11} {}", entry.seconds, result.name(), item.name);
-        record.insert(item.name.clone(), status::merge(assessor.entry(&before, item), entry));
+        record.insert(item.name.clone(), status::merge(resolver.entry(&before, item), entry));
         record::write(record)
     })
 }
 
 /// Prints the items that have not passed, and the totals. A run only counts the stale ones.
-fn report(selected: &[&Item], options: &Options, assessor: &Assessor, record: &Record) -> Result {
+fn report(
+    selected: &[&Item],
+    options: &Options,
+    resolver: &StatusResolver,
+    record: &Record,
+) -> Result {
     let mut statuses: Vec<_> =
-        selected.iter().map(|item| (assessor.status(record, item), &item.name)).collect();
+        selected.iter().map(|item| (resolver.status(record, item), &item.name)).collect();
     statuses.sort();
     for (status, name) in &statuses {
         let is_shown = match status {
@@ -214,7 +219,7 @@ fn report(selected: &[&Item], options: &Options, assessor: &Assessor, record: &R
     let count = |word| statuses.iter().filter(|(status, _)| status.word() == word).count();
     let totals =
         ["passed", "failed", "stale", "unavailable"].map(|it| format!("{} {it}", count(it)));
-    println!("Items on {}: {}.", assessor.commit, totals.join(", "));
+    println!("Items on {}: {}.", resolver.commit, totals.join(", "));
     if count("passed") == statuses.len() { Ok(()) } else { Err(String::new()) }
 }
 

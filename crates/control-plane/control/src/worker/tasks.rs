@@ -218,7 +218,7 @@ impl WorkerState {
             }
         }
         let removed = self.provisioner.remove_hsm(&cluster.id, &hsm.id);
-        let mut parked = (matches!(removed, Ok(RemovalOutcome::Parked))).then(|| hsm.id.clone());
+        let mut parked = matches!(removed, Ok(RemovalOutcome::Parked)).then(|| hsm.id.clone());
         // Also after a refusal: the API does not list the successor, so it must not get the keys.
         if let (Some(successor), Ok(_) | Err(ProvisionError::Refused(_))) =
             (&task.successor, &removed)

@@ -32,7 +32,7 @@ const PERIOD: Duration = Duration::from_millis(250);
 /// A record's size limit.
 const RECORD_BYTES_MAX: u64 = 4096;
 
-/// Keeps a zeroisation from starting, and never returns if one is under way.
+/// Keeps a zeroisation from starting, and waits for one that is under way. Most of them end the process.
 ///
 /// Take it before you end the process. The node fails once the secrets are gone from memory, and an abort at that
 /// moment would leave them on disk.
