@@ -48,6 +48,8 @@ pub struct RootSecrets {
 struct SecretsStorage {
     path: PathBuf,
     seal: Arc<dyn Seal>,
+    /// False once a destruction has begun. If that fails, the path is still needed to repeat it.
+    is_writable: bool,
 }
 
 impl RootSecrets {
@@ -119,7 +121,7 @@ impl RootSecrets {
             return Ok(None);
         };
         let secrets = Self::from_bytes(bytes.as_bytes())?;
-        *secrets.lock_kept() = Some(SecretsStorage { path, seal });
+        *secrets.lock_kept() = Some(SecretsStorage { path, seal, is_writable: true });
         Ok(Some(secrets))
     }
 
@@ -131,7 +133,7 @@ impl RootSecrets {
         let mut kept = self.lock_kept();
         let path = folder.path().join(FILE);
         keep(&*seal, &path, self.to_bytes().as_bytes())?;
-        *kept = Some(SecretsStorage { path, seal });
+        *kept = Some(SecretsStorage { path, seal, is_writable: true });
         Ok(())
     }
 
@@ -223,18 +225,20 @@ impl RootSecrets {
     /// Destroys the secrets on disk, and their seal as far as possible. The HSM can't start again.
     ///
     /// # Errors
-    /// If the file system fails. It still destroys as much as it can.
+    /// If the file system fails. It still destroys as much as it can, and another call tries the rest again.
     pub fn destroy_on_disk(&self) -> Result<(), Error> {
         let mut kept = self.lock_kept();
-        let Some(SecretsStorage { path, seal }) = kept.take() else { return Ok(()) };
-        let (file, key) = (destroy(&path), seal.destroy());
-        file?;
-        Ok(key?)
+        let Some(storage) = kept.as_mut() else { return Ok(()) };
+        storage.is_writable = false;
+        let (file, key) = (destroy(&storage.path), storage.seal.destroy());
+        file.and(key)?;
+        *kept = None;
+        Ok(())
     }
 
     /// First on disk, then in memory.
     fn put(&self, kept: &Option<SecretsStorage>, cluster: ClusterSecrets) -> Result<(), Error> {
-        if let Some(SecretsStorage { path, seal }) = kept {
+        if let Some(SecretsStorage { path, seal, is_writable: true }) = kept {
             match keep(&**seal, path, self.bytes_with(Some(&cluster)).as_bytes()) {
                 Err(strongroom_seal::Error::Io { source, .. })
                     if source.kind() == std::io::ErrorKind::StorageFull =>
@@ -461,6 +465,26 @@ mod tests {
         std::fs::write(root.path().join(FILE), copy).unwrap();
         let new_seal = FileSeal::open_or_create(&root.path().join("seal.key")).unwrap();
         assert!(RootSecrets::load(&folder, Arc::new(new_seal)).is_err());
+    }
+
+    #[test]
+    fn failed_destruction_fails_again_until_the_file_is_gone() {
+        let (root, folder, seal) = folder();
+        let secrets = RootSecrets::load_or_generate(&folder, seal).unwrap();
+        let (file, moved) = (root.path().join(FILE), root.path().join("moved"));
+        // Not even root can overwrite a directory.
+        std::fs::rename(&file, &moved).unwrap();
+        std::fs::create_dir(&file).unwrap();
+        assert!(secrets.destroy_on_disk().is_err());
+        assert!(secrets.destroy_on_disk().is_err());
+
+        std::fs::remove_dir(&file).unwrap();
+        let next = secrets.cluster().unwrap().next(RotationReason::Routine).unwrap();
+        assert!(secrets.add_epoch(next).unwrap());
+        assert!(!file.exists(), "a new epoch wrote the secrets again");
+        std::fs::rename(&moved, &file).unwrap();
+        secrets.destroy_on_disk().unwrap();
+        assert!(!file.exists());
     }
 
     #[test]
