@@ -28,10 +28,15 @@ class Implementation:
     util: str
 
 
-SOFTHSM2 = Implementation("SoftHSM2", os.environ["SOFTHSM2_MODULE"], shutil.which("softhsm2-util"))
+def debians_tool(module):
+    """Its default module is missing where the package is only unpacked."""
+    return f"{shutil.which('softhsm2-util')} --module {module}"
+
+
+SOFTHSM2 = Implementation("SoftHSM2", os.environ["SOFTHSM2_MODULE"], debians_tool(os.environ["SOFTHSM2_MODULE"]))
 MODULE = str(RELEASE / "libstrongroom_softhsm2.so")
 OURS = Implementation("our tool", MODULE, str(RELEASE / "softhsm2/softhsm2-util"))
-WITH_DEBIANS_TOOL = Implementation("Debian's tool", MODULE, f"{SOFTHSM2.util} --module {MODULE}")
+WITH_DEBIANS_TOOL = Implementation("Debian's tool", MODULE, debians_tool(MODULE))
 
 
 def sh(script, status=0):
@@ -153,5 +158,5 @@ def copy_programs():
     for implementation in [OURS, WITH_DEBIANS_TOOL]:
         implementation.module = str(Path("programs/libstrongroom_softhsm2.so").absolute())
     OURS.util = str(Path("programs/softhsm2-util").absolute())
-    WITH_DEBIANS_TOOL.util = f"{SOFTHSM2.util} --module {OURS.module}"
+    WITH_DEBIANS_TOOL.util = debians_tool(OURS.module)
     Path().chmod(0o755)
