@@ -30,6 +30,7 @@ pub(super) fn pack(contents: &Contents) -> Result {
     }
     let file = format!("{}_{VERSION}_{architecture}.deb", contents.package.name());
     run(Command::new("dpkg-deb")
+        .args(contents.platform.compresses_fast.then_some("-z1"))
         .args(["--root-owner-group", "-Zgzip", "--build"])
         .arg(&folder)
         .arg(contents.platform.output.join(file))

@@ -47,7 +47,7 @@ pub(super) fn pack(platform: &Platform, copyright: &str) -> Result<Image> {
     pack("-rf", 0, &["--no-recursion", "var", "var/backups", "var/lib"])?;
     pack("-rf", USER, &USER_FOLDERS)?;
     let unpacked = digest(&layer)?;
-    run(Command::new("gzip").arg("-n").arg(&layer))?;
+    run(Command::new("gzip").arg(platform.gzip_options()).arg(&layer))?;
     let layer = keep(&blobs, &folder.join("layer.tar.gz"))?;
 
     let created = stdout_of(Command::new("date").args([

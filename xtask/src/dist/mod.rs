@@ -165,8 +165,9 @@ impl<'a> Contents<'a> {
     fn pack_archive(&self) -> Result {
         let name = format!("{}-{VERSION}", self.package.name());
         let archive = format!("{name}-linux-{}.tar.gz", self.platform.architecture);
+        let gzip = format!("gzip {}", self.platform.gzip_options());
         run(tar(0)?
-            .args(["--use-compress-program", "gzip -n", "-cf", &archive, &name])
+            .args(["--use-compress-program", &gzip, "-cf", &archive, &name])
             .current_dir(&self.platform.output))
     }
 
@@ -189,8 +190,8 @@ pub(crate) fn dist(arguments: &[String]) -> Result {
         return all_platforms(windows);
     }
     build::all()?;
-    pack(image)?;
     let host = Platform::host();
+    pack(&host, image)?;
     if layer {
         lambda::pack(&host)?;
     }
@@ -201,12 +202,11 @@ pub(crate) fn dist(arguments: &[String]) -> Result {
 }
 
 /// Packs this machine's build, into a container image too if `image` is set.
-pub(crate) fn pack(image: bool) -> Result {
-    let host = Platform::host();
+pub(crate) fn pack(host: &Platform, image: bool) -> Result {
     clear(&host.output)?;
-    let contents = Contents::lay_out(Package::Full, &host)?;
+    let contents = Contents::lay_out(Package::Full, host)?;
     if image {
-        image::pack(&host, &contents.copyright)?;
+        image::pack(host, &contents.copyright)?;
     }
     contents.pack_archive()?;
     deb::pack(&contents)?;
@@ -235,6 +235,7 @@ pub(crate) fn all_platforms(windows: bool) -> Result {
             host_release: host_release.clone(),
             output: output.clone(),
             toolchain: Some(toolchain.clone()),
+            compresses_fast: false,
         };
         for package in [Package::Full, Package::Client] {
             let contents = Contents::lay_out(package, &platform)?;

@@ -20,6 +20,8 @@ pub(crate) struct Platform {
     pub(super) output: PathBuf,
     /// What built it, unless this machine's own compilers did.
     pub(super) toolchain: Option<Toolchain>,
+    /// Whether to compress quickly rather than well.
+    pub(super) compresses_fast: bool,
 }
 
 impl Platform {
@@ -31,7 +33,18 @@ impl Platform {
             host_release: release(),
             output: root().join("target/dist"),
             toolchain: None,
+            compresses_fast: false,
         }
+    }
+
+    /// The same for tests, which pack at every run and don't care about sizes.
+    pub(crate) fn for_tests() -> Self {
+        Self { compresses_fast: true, ..Self::host() }
+    }
+
+    /// gzip's options. Without `-n` it stores the file's time.
+    pub(super) fn gzip_options(&self) -> &'static str {
+        if self.compresses_fast { "-1n" } else { "-n" }
     }
 
     /// The architecture as Debian and OCI name it.

@@ -152,8 +152,12 @@ fn pack_and_build_tests(scope: Scope, wanted: &Wanted, times: &mut Times) -> Res
         build::java_provider()?;
     }
     if wanted.packages {
-        dist::pack(true)?;
-        dist::lambda::pack(&dist::Platform::host())?;
+        // No test of the gate uses the image or the layer.
+        let host = dist::Platform::for_tests();
+        dist::pack(&host, scope.extended)?;
+        if scope.extended {
+            dist::lambda::pack(&host)?;
+        }
     }
     times.end_of("building and packing the product");
     // Only the larger scopes pay for debug assertions in the libraries.

@@ -3,6 +3,7 @@
 mod replicator;
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -74,7 +75,19 @@ impl Node {
     /// # Errors
     /// [`Error::Outdated`] if the cluster needs newer software. Also fails if the log is inconsistent or no thread can
     /// be started.
-    pub async fn open(
+    // The caller's crate would compile an `async fn` again, and all of openraft with it.
+    #[inline(never)]
+    pub fn open(
+        disk: Box<dyn Disk>,
+        state: State,
+        secrets: Option<Arc<RootSecrets>>,
+        transport: Arc<dyn Transport>,
+        options: NodeOptions,
+    ) -> Pin<Box<dyn Future<Output = Result<Arc<Self>, Error>> + Send>> {
+        Box::pin(Self::start(disk, state, secrets, transport, options))
+    }
+
+    async fn start(
         mut disk: Box<dyn Disk>,
         state: State,
         secrets: Option<Arc<RootSecrets>>,
