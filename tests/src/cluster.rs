@@ -2,14 +2,11 @@
 //! agree.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use crate::wait::poll;
 use crate::{Program, Region, hsm_process, program, stop};
-
-/// A time-out that allows for a busy machine. It detects failures and measures nothing.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The HSMs of a region, by number from 0 in the order of their making.
 impl Region {
@@ -196,17 +193,12 @@ impl Region {
     /// # Panics
     /// If that does not happen. The message includes `status`.
     pub fn wait_until(&self, what: &str, mut is_so: impl FnMut(&[Value]) -> bool) {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let begin = Instant::now();
-            let hsms = self.hsms();
-            if is_so(&hsms) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "not so: {what}: {hsms:#?}");
-            // `status` must not take the processor from the HSMs.
-            std::thread::sleep((4 * begin.elapsed()).min(Duration::from_secs(1)));
-        }
+        let mut hsms = Vec::new();
+        let came_true = poll(|| {
+            hsms = self.hsms();
+            is_so(&hsms)
+        });
+        assert!(came_true, "not so: {what}: {hsms:#?}");
     }
 
     /// Moves the data folder of an HSM to another place, with a link where it was, and starts the HSM

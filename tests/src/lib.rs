@@ -30,6 +30,7 @@ mod site;
 mod suites;
 mod tls;
 mod token;
+mod wait;
 mod wallets;
 
 pub use acknowledged::AcknowledgedKeys;
@@ -60,6 +61,7 @@ pub use suites::{
 };
 pub use tls::{TlsServer, free_port};
 pub use token::{LocalToken, SO_PIN, USER_PIN};
+pub use wait::wait_until;
 pub use wallets::{CKM_STRONGROOM_SCHNORR, HARDENED, SECP256K1};
 
 /// Reports that the running test can't run here. Return from it afterwards: `cargo xtask test` counts it as skipped.

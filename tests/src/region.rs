@@ -1,7 +1,10 @@
 //! A region of its own for one test: one HSM over TLS on a loopback address that nobody else uses.
 
 use std::collections::BTreeMap;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::{Program, Scratch, hsm_process, program};
@@ -14,10 +17,23 @@ const RELEASED_REGIONS: u32 = 97;
 /// Three networks `127.x.y` on loopback, one for each zone, that no other test process uses.
 #[must_use]
 pub fn unused_networks() -> [String; 3] {
-    let process = std::process::id();
-    let x = 10 + process / 80 % 240;
+    static RESERVED: LazyLock<(u32, UnixDatagram)> = LazyLock::new(reserve_networks);
+    let number = RESERVED.0;
+    let x = 10 + number / 80;
     let x = if x == RELEASED_REGIONS { 250 } else { x };
-    [1, 2, 3].map(|zone| format!("127.{x}.{}", process % 80 * 3 + zone))
+    [1, 2, 3].map(|zone| format!("127.{x}.{}", number % 80 * 3 + zone))
+}
+
+/// The number of three free networks, and a socket whose name reserves them. Process ids alone can collide: there are more
+/// of them than networks.
+fn reserve_networks() -> (u32, UnixDatagram) {
+    const NUMBERS: u32 = 240 * 80;
+    let reserve = |offset| {
+        let number = (std::process::id() + offset) % NUMBERS;
+        let name = SocketAddr::from_abstract_name(format!("test-networks-{number}")).ok()?;
+        Some((number, UnixDatagram::bind_addr(&name).ok()?))
+    };
+    (0..NUMBERS).find_map(reserve).expect("free networks")
 }
 
 /// An address for `up --address` that no other test uses, in this process or another.

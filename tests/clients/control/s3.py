@@ -13,7 +13,6 @@ from pathlib import Path
 from unittest import mock
 
 import forms
-import time
 from aws import run
 from region import *
 
@@ -187,9 +186,10 @@ try:
         server.kill()
         server.wait()
         control = Control(site="east")
+        earlier = len(logged())
         east.create_hsm(ClusterId=cluster, AvailabilityZone=EAST + "a")
         until_hsms(east, cluster, 3)
-        time.sleep(3)
+        until("an attempt to store the backup", lambda: "backup failed" in logged()[earlier:])
         ready = east.describe_backups(Filters={"states": ["READY"], "clusterIds": [cluster]})["Backups"]
         assert sorted(backup["BackupId"] for backup in ready) == ids, ready
 finally:

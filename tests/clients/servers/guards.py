@@ -64,7 +64,7 @@ refused("does not have this token", "init", first, second, third, "--dir", "prod
 refused("named twice", "init", first, first, "--dir", "prod", *INIT)
 refused("same server", "init", first, f"alias={first}", "--dir", "prod", *INIT)
 refused("another fingerprint", "init", first, "--dir", "prod", *INIT, "--fingerprint", second.fingerprint())
-refused("8 to 32 characters", "init", first, "--dir", "prod", *OWNER, "--user-password-file", "short")
+refused(messages.PASSWORD_LENGTH, "init", first, "--dir", "prod", *OWNER, "--user-password-file", "short")
 refused("add --user-password-file", "init", first, "--dir", "prod", *OWNER)
 received = []
 impostor = false_server(f"{os.environ['NETWORK']}.255", received)

@@ -10,6 +10,7 @@ import subprocess
 from pathlib import Path
 
 from harness import ADMIN_PIN, INIT, IS_FULL, KIT, STRONGROOM, Server, attempt, cli, refused, status, strongroom, wait_for
+import messages
 
 USERS = ["kms_gateway", "kmip_gateway"]
 SECRETS = {"renew": [*KIT, "--admin-password-file", "admin-password"], "unlock": KIT}
@@ -149,6 +150,6 @@ assert_reported("region", "the region's API does not run")
 run_cures("region", "up")
 if IS_FULL:
     strongroom("zeroise", status("region")["hsms"][2]["hsm-id"], "--dir", "region")
-    wait_for("a cure", lambda: "is zeroised: run" in str(status("region")["warnings"]))
+    wait_for("a cure", lambda: messages.ZEROISED in str(status("region")["warnings"]))
     run_cures("region", "replace")
 print("health: done")

@@ -10,6 +10,7 @@ from pathlib import Path
 from harness import INIT, KIT, OWNER, STRONGROOM, Server, attempt, refused, strongroom, wait_for
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
+import messages
 from cases import case, finish
 
 DIR = ["--dir", "prod"]
@@ -60,7 +61,7 @@ with case("drills_at_once_each_test_their_own_backup"):
 
 with case("zeroised_server_is_reported_as_lost"):
     strongroom("zeroise", c, *DIR, *KIT)
-    wait_for("its kind", lambda: any(it["kind"] == "hsm-data-lost" and "is zeroised: run" in it["message"]
+    wait_for("its kind", lambda: any(it["kind"] == "hsm-data-lost" and messages.ZEROISED in it["message"]
                                      for it in json.loads(attempt("status", "--json", *DIR).stdout)["problems"]), seconds=30)
 
 finish("wrong_targets")

@@ -3,12 +3,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use cryptoki_sys::{CKA_ENCRYPT, CKA_VALUE_LEN, CKM_AES_ECB, CKM_AES_KEY_GEN};
 use strongroom_client::{Call as _, Client, Config};
 use strongroom_tests::{
     ByHand, Region, Scratch, command_line, compile_module, program, program_at, release, stop,
+    wait_until,
 };
 use strongroom_wire::limits::{FRAME_BYTES_MAX, PAGE_BYTES_MAX};
 use strongroom_wire::message::{Attribute, Encrypt, GenerateKey, Mechanism, Template};
@@ -139,12 +139,4 @@ fn assert_has_all_uses(verified: &str) {
     let (before, _) = verified.split_once(" uses of keys").expect("a count");
     let uses: usize = before.rsplit(' ').next().and_then(|it| it.parse().ok()).expect("a number");
     assert!((CONNECTIONS * USES..CONNECTIONS * USES + 10).contains(&uses), "{verified}");
-}
-
-fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !condition() {
-        assert!(Instant::now() < deadline, "never true: {what}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
 }

@@ -141,6 +141,7 @@ fn agents_and_control_planes_of_0_2_0_and_of_today_work_together() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn each_alert_rule_fires_on_its_fault_alone_and_the_dashboards_queries_parse() {
     assert!(run("monitoring").contains("monitoring: done"));
 }

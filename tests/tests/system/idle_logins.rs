@@ -10,6 +10,7 @@ use strongroom_vault::limits::{LOGIN_FAILURES_MAX, LOGINS_MAX};
 use strongroom_vault::{Actor, ClientId, Command, Entry, LogIndex, LoginId};
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn an_hsm_that_is_full_of_idle_logins_makes_room_within_minutes() {
     let region = Region::up("idle-logins");
     let words = command_line(region.process());

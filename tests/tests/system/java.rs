@@ -188,6 +188,7 @@ pub(crate) fn jsign_jar() -> PathBuf {
 const P256: [&str; 4] = ["-keyalg", "EC", "-groupname", "secp256r1"];
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn keytool_renames_and_deletes_what_it_made() {
     let java = Java::new("java-entries");
     let made = ["-genkeypair", "-alias", "first", "-dname", "CN=first"];

@@ -63,6 +63,7 @@ fn products_get_their_settings_and_defaults() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn certificates_opaque_objects_and_derived_keys_work() {
     script(&with_gateway(Region::up("kmip-object-types")), "object_types.py").ok();
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use strongroom_tests::{
     LocalToken, Program, SO_PIN, Scratch, USER_PIN, hsm_process, kill_hard, program, release, stop,
+    wait_until,
 };
 
 /// `nobody` of every Linux.
@@ -133,9 +134,10 @@ fn another_user_gets_nothing_from_a_local_hsm() {
     let output = cli.args(["cluster", "hsm-info"]).fails();
     assert!(output.contains("belongs to another user"), "{output}");
     let process = hsm_process(&theirs).expect("still running");
-    let log = read(&theirs.join("hsm.log"));
+    // The client gives up by itself, perhaps before the HSM has looked at the connection.
+    let log = || read(&theirs.join("hsm.log"));
+    wait_until("the HSM logs its refusal", || log().contains("refused a process of user 0"));
     stop(process);
-    assert!(log.contains("refused a process of user 0"), "{output}\n{log}");
 }
 
 #[test]

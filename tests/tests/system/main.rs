@@ -79,6 +79,7 @@ mod released;
 mod restart;
 mod rotation;
 mod round_trips;
+mod rsa_key;
 mod salvage;
 mod scratch;
 mod secrets;

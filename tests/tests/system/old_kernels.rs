@@ -71,6 +71,7 @@ fn a_local_hsm_holds_no_descriptor_of_its_starter_without_close_range() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn sample_of_tests_passes_with_the_calls_of_linux_4_18() {
     run_with_the_calls_of_linux_4_18(&SAMPLE);
 }

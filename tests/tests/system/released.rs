@@ -3,6 +3,7 @@
 //!
 //! `tests/released` has each release's data and names. Its programs are too large to commit.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
@@ -53,23 +54,15 @@ fn seal_shares_and_credentials_stored_by_0_4_0_open_whole() {
 }
 
 #[test]
-fn no_name_of_0_1_0_is_gone() {
-    names_are_kept("0.1.0");
-}
-
-#[test]
-fn no_name_of_0_2_0_is_gone() {
-    names_are_kept("0.2.0");
-}
-
-#[test]
-fn no_name_of_0_3_0_is_gone() {
-    names_are_kept("0.3.0");
-}
-
-#[test]
-fn no_name_of_0_4_0_is_gone() {
-    names_are_kept("0.4.0");
+fn no_released_name_is_gone() {
+    let today = run_script("surface.py", [release()]);
+    let today: HashSet<&str> = today.lines().collect();
+    for version in RELEASES {
+        let released = std::fs::read_to_string(folder().join(version).join("surface.txt"));
+        let released = released.expect("the release's names");
+        let gone: Vec<_> = released.lines().filter(|name| !today.contains(name)).collect();
+        assert!(!released.is_empty() && gone.is_empty(), "names of {version} are gone: {gone:#?}");
+    }
 }
 
 #[test]
@@ -268,11 +261,6 @@ fn hsms_are_one_cluster(version: &str) {
 fn servers_are_one_cluster(version: &str) {
     let Some(old) = released_program(version) else { return };
     crate::servers::run_with("mixed_versions", |script| script.env("RELEASED_PROGRAM", old));
-}
-
-fn names_are_kept(version: &str) {
-    let output = run_script("surface.py", [release(), folder().join(version).join("surface.txt")]);
-    assert!(output.starts_with("0 of "), "{output}");
 }
 
 /// Under load, restarts the HSMs one by one with today's program, then with the old one. `check_up` gets the output of

@@ -3,11 +3,12 @@
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
 use cryptoki_sys::*;
 use serde_json::Value;
-use strongroom_tests::{Called, Module, Region, StopAtEnd, logged_in, plain, with_parameter};
+use strongroom_tests::{
+    Called, Module, Region, StopAtEnd, logged_in, plain, wait_until, with_parameter,
+};
 
 use crate::cli::calling::{User, data, single};
 
@@ -184,12 +185,4 @@ fn newest(list: &Value) -> u64 {
     let keys = list["matched_keys"].as_array().expect("keys");
     assert_eq!(keys.len(), 1, "{list:#}");
     keys[0]["version"]["number"].as_u64().unwrap_or(1)
-}
-
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < Duration::from_secs(120), "waited for: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }

@@ -150,6 +150,7 @@ fn clone_is_fenced_and_gateways_start_without_dns() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn commands_name_a_childs_panic_and_its_log() {
     run("panics");
 }

@@ -39,7 +39,7 @@ fn only_the_provisioner_administers() {
 
 #[test]
 fn an_owner_who_signs_with_plain_openssl_opens_the_clients_port_at_once() {
-    let hsm = Hsm::start_initialised();
+    let hsm = Hsm::start_initialised_by("rsa:2048");
     assert_eq!(hsm.status().phase(), ClusterPhase::Initialized);
     let mut stream = hsm.client().unwrap();
     let chain = stream.conn.peer_certificates().unwrap().to_vec();
@@ -60,7 +60,7 @@ fn an_owner_who_signs_with_plain_openssl_opens_the_clients_port_at_once() {
 #[test]
 fn a_cluster_is_initialised_once_and_only_with_what_its_owner_signed() {
     let hsm = Hsm::start();
-    let owner = hsm.owner_signs();
+    let owner = hsm.owner_signs("rsa:2048");
     let refused = |given: Initialize| {
         let provisioner = Some(hsm.identity("provisioner"));
         hsm.try_admin(provisioner, AdminOperation::Initialize(given)).unwrap().error
@@ -129,7 +129,7 @@ fn a_frame_that_announces_too_much_closes_its_connection_only() {
     assert!(answer.is_empty());
 
     hello(&mut good).unwrap();
-    assert!(hsm.log().contains("over the limit"));
+    hsm.wait_for_log("over the limit");
 }
 
 #[test]

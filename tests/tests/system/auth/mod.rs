@@ -33,17 +33,11 @@ pub(crate) struct Person {
 }
 
 impl Person {
-    /// A user of the region, who makes an RSA key with openssl.
+    /// A user of the region, with a new RSA key.
     pub(crate) fn new(region: &Region, user: User) -> Self {
         let key = region.scratch.file(&format!("{}.key", user.name));
         let public = region.scratch.file(&format!("{}.pem", user.name));
-        program("openssl").args(["genrsa", "-out"]).arg(&key).arg("2048").ok();
-        program("openssl")
-            .args(["rsa", "-in"])
-            .arg(&key)
-            .args(["-pubout", "-out"])
-            .arg(&public)
-            .ok();
+        crate::rsa_key::write_rsa_pair(&key, &public);
         Self { user, key, public }
     }
 

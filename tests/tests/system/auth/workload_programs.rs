@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
 use strongroom_tests::{
-    Java, P256, Program, Region, Token as _, compile, compile_with, program, release,
+    Java, P256, Program, Region, Token as _, compile, compile_with, message, program, release,
 };
 
 use super::{Interactive, Person, listed, read};
@@ -165,7 +165,7 @@ fn cli_uses_the_credential_except_for_admins_and_explicit_logins() {
         assert!(session.refused("user issuer list").contains("as a crypto user"));
         let login = "login --username admin --role admin --password";
         session.refused(&format!("{login} wrong-password"));
-        assert!(session.refused("key list").contains("Not logged in"));
+        assert!(session.refused("key list").contains(message("NOT_LOGGED_IN")));
         session.run(&format!("{login}={}", region.admin_password()));
         session.run("user issuer list");
         session.run("logout");

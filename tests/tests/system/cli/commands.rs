@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use strongroom_tests::{Region, program};
+use strongroom_tests::{Region, message, program};
 
 use super::calling::{BOTH_MODES, Mode, User, anonymous, data, refusal, run, single};
 
@@ -294,7 +294,7 @@ fn what_is_refused_is_one_object_and_exit_code_1() {
         assert!(output.contains(says), "{command}: {output}");
     }
     let output = refusal(&anonymous(&region, "key list").output());
-    assert!(output.contains("Not logged in"), "{output}");
+    assert!(output.contains(message("NOT_LOGGED_IN")), "{output}");
 
     // A script learns of one failure among its commands from the exit code.
     let script = anonymous(&region, "interactive").input("user list\nkey list\nuser list\n");

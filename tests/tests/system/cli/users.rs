@@ -160,14 +160,17 @@ fn a_name_is_one_user_whatever_its_case_and_a_password_has_a_length() {
     assert_eq!(data(&create("Alice", "alice-password"))["username"], "alice");
     assert!(refusal(&create("ALICE", "alice-password")).contains("exists"));
     for password in ["seven-7", &"x".repeat(33)] {
-        assert!(refusal(&create("bob", password)).contains("8 to 32"), "{password}");
+        assert!(
+            refusal(&create("bob", password)).contains(message("PASSWORD_LENGTH")),
+            "{password}"
+        );
     }
     let upper = User::new("ALICE", "crypto-user", "alice-password");
     data(&single(&region, &upper, "key list").output());
     let admin_of_that_name = User::new("alice", "admin", "alice-password");
     refusal(&single(&region, &admin_of_that_name, "key list").output());
     let nobody = anonymous(&region, "user delete --username alice --role crypto-user");
-    assert!(refusal(&nobody.output()).contains("Not logged in"));
+    assert!(refusal(&nobody.output()).contains(message("NOT_LOGGED_IN")));
 }
 
 #[test]

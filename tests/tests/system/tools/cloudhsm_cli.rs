@@ -1,7 +1,7 @@
 //! `cloudhsm-cli`: the commands on keys and signatures.
 
 use serde_json::Value;
-use strongroom_tests::{Program, Region, program};
+use strongroom_tests::{Program, Region, message, program};
 
 use super::coverage::Typed;
 use super::governing;
@@ -336,7 +336,7 @@ fn import(user: &Cli) {
         assert!(user.fails(&wrong).contains("--key-type-class"));
         let private = line.replace("import.pub", "import.pem");
         let refused = user.fails(&private);
-        assert!(refused.contains("no public key"), "{refused}");
+        assert!(refused.contains(message("NO_PUBLIC_KEY")), "{refused}");
     }
 }
 

@@ -110,9 +110,7 @@ pub(crate) fn cluster(admin: &Cli) {
         .map(|number| {
             let (private, public) = (scratch.file("holder.key"), format!("holder-{number}.pem"));
             let public = scratch.file(&public);
-            program("openssl").args(["genrsa", "-out"]).arg(&private).arg("2048").ok();
-            let to_public = ["rsa", "-pubout", "-in"];
-            program("openssl").args(to_public).arg(&private).arg("-out").arg(&public).ok();
+            crate::rsa_key::write_rsa_pair(&private, &public);
             public.display().to_string()
         })
         .collect();

@@ -1,6 +1,6 @@
 //! `key_mgmt_util`: each command, at its prompt and by `singlecmd`.
 
-use strongroom_tests::{Region, program};
+use strongroom_tests::{Region, message, program};
 
 use super::coverage::Typed;
 use super::shape::has;
@@ -381,7 +381,7 @@ fn pairs(kmu: &Kmu, wrapper: u64) {
     }
     references(kmu);
     kmu.bad(&format!("importPrivateKey -l x -f {{F}}/in.pub -w {wrapper}"), "no private key");
-    kmu.bad("importPubKey -l x -f {F}/in.pem", "no public key");
+    kmu.bad("importPubKey -l x -f {F}/in.pem", message("NO_PUBLIC_KEY"));
 }
 
 /// Files for TLS servers, which name a key instead of holding it.

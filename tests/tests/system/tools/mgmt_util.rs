@@ -408,9 +408,7 @@ fn register(session: &mut Session, name: &str, folder: &Path) {
 /// Makes an RSA key, and gives the file of its public half.
 fn new_key(folder: &Path, name: &str) -> PathBuf {
     let (key, public) = (folder.join(format!("{name}.key")), folder.join(format!("{name}.pub")));
-    let rsa = ["genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out"];
-    program("openssl").args(rsa).arg(&key).ok();
-    program("openssl").args(["pkey", "-pubout", "-in"]).arg(&key).arg("-out").arg(&public).ok();
+    crate::rsa_key::write_rsa_pair(&key, &public);
     public
 }
 

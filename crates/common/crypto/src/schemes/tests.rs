@@ -52,9 +52,11 @@ fn ed25519_signs_as_rfc_8032_says() {
 
 #[test]
 fn every_generated_key_comes_back_from_each_form() {
-    use crate::scheme::SlhDsaSet::{Shake128s, Shake192s, Shake256s};
-    // These keys take seconds to make, and have the forms of their SHA-2 twins.
-    let is_slow = |scheme| matches!(scheme, Scheme::SlhDsa(Shake128s | Shake192s | Shake256s));
+    use crate::scheme::SlhDsaSet::{Sha2_192s, Sha2_256s, Shake128s, Shake192s, Shake256s};
+    // These keys take seconds to make, and have the forms of the fast sets of their size.
+    let is_slow = |scheme| {
+        matches!(scheme, Scheme::SlhDsa(Sha2_192s | Sha2_256s | Shake128s | Shake192s | Shake256s))
+    };
     let full = std::env::var("STRONGROOM_FULL").is_ok_and(|value| value == "1");
     for scheme in Scheme::ALL.into_iter().filter(|scheme| full || !is_slow(*scheme)) {
         if FIPS_BUILD && (scheme.is_ml_dsa() || scheme.is_ml_kem()) {

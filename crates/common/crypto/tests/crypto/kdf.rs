@@ -175,6 +175,10 @@ fn pbkdf2_gives_wycheproofs_answers() {
     ] {
         for test in TestSet::load(name).expect("a set").test_groups.iter().flat_map(|g| &g.tests) {
             let rounds = u32::try_from(test.iteration_count).expect("small");
+            // One vector has 16 million, which take longer than all others together.
+            if rounds > 1_000_000 && !crate::is_long_form() {
+                continue;
+            }
             let key = plain(pbkdf2(hash, &test.password, &test.salt, rounds, test.dk_len));
             assert_eq!(key.as_deref(), Ok(&test.dk[..]), "{}", test.tc_id);
             decided += 1;

@@ -11,3 +11,8 @@ mod wycheproof_schemes;
 fn is_left_out(number: u64) -> bool {
     cfg!(feature = "fips") && strongroom_crypto::mechanism::find(number).is_none()
 }
+
+/// Whether this is `cargo xtask test --full`.
+fn is_long_form() -> bool {
+    std::env::var("STRONGROOM_FULL").is_ok_and(|value| value == "1")
+}

@@ -95,7 +95,7 @@ fn data() -> impl Strategy<Value = Vec<u8>> {
 }
 
 fn cases() -> u32 {
-    if std::env::var("STRONGROOM_FULL").is_ok_and(|value| value == "1") { 3000 } else { 750 }
+    if crate::is_long_form() { 3000 } else { 750 }
 }
 
 proptest! {

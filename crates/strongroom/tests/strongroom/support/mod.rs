@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
@@ -50,23 +50,26 @@ impl Hsm {
 
     /// Starts one and gives it an owner, with the certificate that `openssl` makes by itself.
     pub(crate) fn start_initialised() -> Self {
+        Self::start_initialised_by("ec -pkeyopt ec_paramgen_curve:P-256")
+    }
+
+    /// The same with this type of key for customerCA. `openssl` takes about a second for an RSA key.
+    pub(crate) fn start_initialised_by(key_type: &str) -> Self {
         let hsm = Self::start();
-        hsm.initialise();
+        hsm.admin(AdminOperation::Initialize(hsm.owner_signs(key_type)));
         hsm
     }
 
-    pub(crate) fn initialise(&self) {
-        self.admin(AdminOperation::Initialize(self.owner_signs()));
-    }
-
     /// customerCA, and the cluster's certificate, X.509 v1.
-    pub(crate) fn owner_signs(&self) -> Initialize {
+    pub(crate) fn owner_signs(&self, key_type: &str) -> Initialize {
         let request = self.admin(AdminOperation::ClusterCsr(ClusterCsr {})).cluster_csr;
         std::fs::write(self.path("cluster.csr"), request).unwrap();
         openssl(
             self.folder.path(),
-            "req -x509 -new -noenc -days 30 -newkey rsa:2048 -subj /CN=customerCA -keyout ca.key \
-             -out ca.crt",
+            &format!(
+                "req -x509 -new -noenc -days 30 -newkey {key_type} -subj /CN=customerCA -keyout \
+                 ca.key -out ca.crt"
+            ),
         );
         openssl(
             self.folder.path(),
@@ -90,6 +93,15 @@ impl Hsm {
 
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(self.path("log")).unwrap()
+    }
+
+    /// The HSM logs why it closed a connection only after it has closed it.
+    pub(crate) fn wait_for_log(&self, text: &str) {
+        let deadline = Instant::now() + PATIENCE;
+        while !self.log().contains(text) {
+            assert!(Instant::now() < deadline, "the log lacks {text:?}: {}", self.log());
+            std::thread::sleep(Duration::from_millis(10));
+        }
     }
 
     pub(crate) fn clients(&self) -> SocketAddr {
@@ -236,11 +248,12 @@ pub(crate) fn try_openssl(folder: &Path, arguments: &str) -> Output {
         .unwrap()
 }
 
-/// Each test program has an address range of its own by its process id, and each HSM of it one.
+/// Each test program has an address range of its own by its process id, and each HSM of it one. The whole-system tests
+/// have 127.10 to 127.250.
 pub(crate) fn next_address() -> IpAddr {
     static NEXT: AtomicU8 = AtomicU8::new(1);
-    let [high, low, ..] = std::process::id().to_le_bytes();
-    IpAddr::from([127, 100 + (high & 0x3f), low, NEXT.fetch_add(1, Ordering::Relaxed)])
+    let [low, high, ..] = std::process::id().to_le_bytes();
+    IpAddr::from([127, 251 + (high & 3), low, NEXT.fetch_add(1, Ordering::Relaxed)])
 }
 
 fn make_identity(folder: &Path, name: &str) {

@@ -142,6 +142,7 @@ fn fast_sets_give_the_known_signatures() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn small_sets_give_the_known_signatures() {
     check(&[SlhDsaSet::Sha2_128s], 2);
 }
