@@ -29,7 +29,8 @@ fn the_fips_build_gives_the_known_answers_and_serves_as_its_page_says() {
     crate::manual::pages(&Scratch::new("pages")).arg("fips").ok();
     cargo("test --release --target-dir target/fips -p strongroom -p strongroom-crypto")
         .args(["--features", "strongroom/fips", "--lib", "--test", "crypto", "--"])
+        .arg("--include-ignored")
         .args(LEFT_OUT.into_iter().flat_map(|name| ["--skip", name]))
-        .without("STRONGROOM_FULL")
+        .env("STRONGROOM_FULL", "1")
         .ok();
 }

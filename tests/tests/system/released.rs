@@ -13,8 +13,8 @@ use strongroom_tests::{
 };
 
 const TODAY: &str = env!("CARGO_PKG_VERSION");
-pub(crate) const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", LAST_RELEASE];
-pub(crate) const LAST_RELEASE: &str = "0.4.0";
+pub(crate) const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+pub(crate) const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 const BRAINPOOL_PAIR: [&str; 3] = ["--keypairgen", "--key-type", "EC:brainpoolP256r1"];
 
 #[test]
