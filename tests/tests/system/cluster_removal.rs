@@ -52,6 +52,18 @@ fn an_hsm_destroys_its_secrets_on_its_provisioners_word_and_on_no_others() {
 }
 
 #[test]
+fn zeroise_fails_if_the_secrets_stay_on_disk() {
+    let region = Region::up("zeroise-error");
+    // Not even root can overwrite a directory.
+    let sealed = region.folder_of(0).join("secrets.sealed");
+    fs::remove_file(&sealed).and_then(|()| fs::create_dir(&sealed)).expect("a directory");
+    for _ in 0..2 {
+        let output = region.strongroom("zeroise").arg(region.id_of(0)).arg("--force").fails();
+        assert!(output.contains("did not finish its zeroisation"), "{output}");
+    }
+}
+
+#[test]
 fn an_old_copy_of_an_hsm_that_has_left_destroys_itself_where_the_cluster_hears_of_it() {
     let mut region = Region::cluster("stolen", 3);
     region.wait_until_equal();

@@ -29,9 +29,16 @@ pub fn write_atomically(path: &Path, contents: &[u8]) -> Result<(), Error> {
 /// Overwrites a file and removes it, both durably. Flash and copy-on-write file systems may keep the
 /// old blocks all the same: a sealed file's true end is that of its seal's key.
 ///
+/// It does the same to the temporary file that an interrupted [`write_atomically`] has left.
+///
 /// # Errors
 /// If the file system fails; a missing file is not an error.
 pub fn destroy(path: &Path) -> Result<(), Error> {
+    let (file, temporary) = (overwrite_and_remove(path), overwrite_and_remove(&beside(path)));
+    file.and(temporary)
+}
+
+fn overwrite_and_remove(path: &Path) -> Result<(), Error> {
     let mut file = match OpenOptions::new().write(true).open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -136,9 +143,10 @@ mod tests {
         let (path, link) = (folder.path().join("secret"), folder.path().join("link"));
         std::fs::write(&path, b"secret").unwrap();
         std::fs::hard_link(&path, &link).unwrap();
+        std::fs::write(beside(&path), b"interrupted").unwrap();
         destroy(&path).unwrap();
         destroy(&path).unwrap();
-        assert!(!path.exists());
+        assert!(!path.exists() && !beside(&path).exists());
         assert_eq!(std::fs::read(&link).unwrap(), [0; 6]);
     }
 

@@ -1,7 +1,7 @@
 //! Destroying an HSM's secrets: on a tamper input, on its provisioner's order, or when it has been removed.
 //!
-//! In: a reason. Out: a signed record in the data folder, no secrets, no process. The record is signed and on disk
-//! before the secrets go, because afterwards nothing can be signed. These are *not* reasons: a wrong passphrase, a seal
+//! In: a reason. Out: a signed record in the data folder, no secrets, no process. The record is on disk before the
+//! secrets go, and is marked as incomplete until they are gone. These are *not* reasons: a wrong passphrase, a seal
 //! that does not open, a damaged store, an input that does not read. Those lock the HSM or have it fetch its data
 //! again; a fault must not cost keys.
 
@@ -27,6 +27,8 @@ pub const ZEROISED_FILE: &str = "zeroised";
 
 /// The record's signature covers this, then all lines before the signature's.
 const CONTEXT: &str = "strongroom zeroised 1\n";
+/// The record has this line while secrets may be left on disk.
+const INCOMPLETE: &str = "state: incomplete";
 /// How often a tamper input is read.
 const PERIOD: Duration = Duration::from_millis(250);
 /// A record's size limit.
@@ -62,8 +64,7 @@ impl Zeroiser {
 
     /// Signs the record and destroys the secrets. It logs a failed step and goes on.
     fn destroy(&self, reason: &str) {
-        self.record(reason);
-        match self.secrets.destroy() {
+        match self.recorded(reason, RootSecrets::destroy) {
             Ok(()) => tracing::error!("the secrets of this HSM are destroyed"),
             Err(e) => tracing::error!("destroyed the secrets in memory, but not on disk: {e}"),
         }
@@ -75,13 +76,26 @@ impl Zeroiser {
     /// If something of them may be left on disk.
     pub(crate) fn destroy_on_disk(&self, reason: &str) -> Result<(), Error> {
         let _until_done = exclude_zeroisation();
-        self.record(reason);
-        Ok(self.secrets.destroy_on_disk()?)
+        self.recorded(reason, RootSecrets::destroy_on_disk)
     }
 
-    fn record(&self, reason: &str) {
+    fn recorded(
+        &self,
+        reason: &str,
+        destroy: fn(&RootSecrets) -> Result<(), strongroom_store::Error>,
+    ) -> Result<(), Error> {
         tracing::error!("destroying the secrets of this HSM: {reason}");
-        let recorded = record(&self.secrets, reason, clock::now_ms()).and_then(|text| {
+        // One line each, whatever the reason says.
+        let (hsm_id, reason) = (&self.secrets.hsm_id, reason.replace(char::is_control, " "));
+        let text = format!("hsm: {hsm_id}\ntime-ms: {}\nreason: {reason}\n", clock::now_ms());
+        self.write_record(&format!("{text}{INCOMPLETE}\n"));
+        destroy(&self.secrets)?;
+        self.write_record(&text);
+        Ok(())
+    }
+
+    fn write_record(&self, text: &str) {
+        let recorded = signed(&self.secrets, text).and_then(|text| {
             let path = self.folder.join(ZEROISED_FILE);
             Ok(strongroom_seal::write_atomically(&path, text.as_bytes())?)
         });
@@ -92,13 +106,16 @@ impl Zeroiser {
 }
 
 /// A text that says what happened, and the device key's signature over it.
-fn record(secrets: &RootSecrets, reason: &str, now_ms: u64) -> Result<String, Error> {
+fn signed(secrets: &RootSecrets, text: &str) -> Result<String, Error> {
     let key = P256Key::from_pkcs8("device signing key", secrets.device_key.as_bytes())?;
-    // One line each, whatever the reason says.
-    let reason = reason.replace(char::is_control, " ");
-    let text = format!("hsm: {}\ntime-ms: {now_ms}\nreason: {reason}\n", secrets.hsm_id);
-    let signature = key.sign_as("zeroisation record", [CONTEXT, &text].concat().as_bytes())?;
+    let signature = key.sign_as("zeroisation record", [CONTEXT, text].concat().as_bytes())?;
     Ok(format!("{CONTEXT}{text}signature: {}\n", hex(&signature)))
+}
+
+/// Whether a record says that secrets may be left on disk.
+#[must_use]
+pub fn is_incomplete_zeroisation(record: &str) -> bool {
+    record.lines().any(|line| line == INCOMPLETE)
 }
 
 /// Whether a record is signed by a device key (SubjectPublicKeyInfo, DER).
@@ -201,7 +218,7 @@ mod tests {
         assert!(zeroiser.secrets.cluster().is_err());
         let record = std::fs::read_to_string(root.path().join(ZEROISED_FILE)).unwrap();
         assert!(record.contains("\nreason: a test says so\n"), "{record}");
-        assert!(is_zeroised_record(&record, &device_key));
+        assert!(is_zeroised_record(&record, &device_key) && !is_incomplete_zeroisation(&record));
         assert!(matches!(refuse_zeroised(root.path()), Err(Error::Zeroised { .. })));
     }
 

@@ -1,6 +1,6 @@
 //! Takes one HSM out of its cluster. If a later step fails, the next `up` finishes it.
 
-use strongroom_hsm::new_hsm_id;
+use strongroom_hsm::{is_incomplete_zeroisation, new_hsm_id};
 use strongroom_wire::admin::{HsmState, StatusReply};
 
 use crate::admin::impairment;
@@ -132,15 +132,22 @@ pub fn zeroise(
     });
     // An HSM on another machine leaves its record there.
     let _ = driver::of(cluster_dir, hsm).refresh_files();
-    match result {
-        _ if record.exists() => {}
-        Err(Error::Refused(reason)) if !force => bail!("{}", needs_force(&reason)),
-        result => result?,
+    let is_complete =
+        std::fs::read_to_string(&record).ok().map(|text| !is_incomplete_zeroisation(&text));
+    let replace = OperatorCommands::of(cluster_dir).replace_hsm(hsm_id);
+    match (is_complete, result) {
+        (Some(true), _) => {}
+        (_, Err(Error::Refused(reason))) if !force => bail!("{}", needs_force(&reason)),
+        (None, Err(error)) => return Err(error),
+        (_, result) => bail!(
+            "{hsm_id} did not finish its zeroisation, so its secrets may still be on its disk. Check its log, and \
+             erase secrets.sealed* and seal.key in its data directory\n{replace}{}",
+            result.err().map(|error| format!("\nThis attempt failed: {error}")).unwrap_or_default()
+        ),
     }
     progress.line(format_args!(
-        "{hsm_id} has destroyed its secrets; its signed receipt is in {}\n{}",
+        "{hsm_id} has destroyed its secrets; its signed receipt is in {}\n{replace}",
         record.display(),
-        OperatorCommands::of(cluster_dir).replace_hsm(hsm_id),
     ));
     Ok(())
 }
