@@ -61,6 +61,19 @@ impl FetchState {
         };
         now_ms.saturating_sub(self.started_ms) >= interval_ms
     }
+
+    /// Why the last fetch failed, unless the issuer has changed since. When several servers fetch a new key at once, one
+    /// changes the issuer and the others fail.
+    fn current_error(&self, issuer: &TokenIssuer) -> Option<&String> {
+        self.error.as_ref().filter(|_| self.version == issuer.version)
+    }
+
+    /// Asks for a fetch. If the address has been working, returns the number of the last fetch that is too early to have
+    /// a new key: one that is under way may have begun before the key was published.
+    fn request(&mut self, issuer: &TokenIssuer) -> Option<u64> {
+        self.is_requested = true;
+        self.current_error(issuer).is_none().then_some(self.started)
+    }
 }
 
 impl IssuerKeyFetches {
@@ -70,7 +83,7 @@ impl IssuerKeyFetches {
 
     /// Why the last fetch failed.
     pub(crate) fn error(&self, issuer: &TokenIssuer) -> Option<String> {
-        lock(&self.issuers).get(&issuer.id).filter(|it| it.version == issuer.version)?.error.clone()
+        lock(&self.issuers).get(&issuer.id)?.current_error(issuer).cloned()
     }
 }
 
@@ -132,14 +145,12 @@ impl Engine {
     /// Asks for a fetch, since the issuer may have a new key. It waits only for addresses that have been working.
     pub(crate) fn request_issuer_keys(&self, issuers: &[u64], wait: bool) {
         let fetches = &self.key_fetches;
-        let mut awaited = Vec::new();
-        for (id, fetch) in lock(&fetches.issuers).iter_mut().filter(|(id, _)| issuers.contains(id))
-        {
-            fetch.is_requested = true;
-            // A fetch that is under way may have begun before the key was published.
-            awaited.extend((wait && fetch.error.is_none()).then_some((*id, fetch.started)));
-        }
-        if !awaited.is_empty() {
+        let awaited: Vec<(u64, u64)> = {
+            let (state, mut all) = (self.replicator.state().read(), lock(&fetches.issuers));
+            let request = |&id: &u64| Some((id, all.get_mut(&id)?.request(state.issuer(id)?)?));
+            issuers.iter().filter_map(request).collect()
+        };
+        if wait && !awaited.is_empty() {
             fetches.changed.wait(LOGIN_TIMEOUT, || {
                 let issuers = lock(&fetches.issuers);
                 awaited
@@ -170,7 +181,7 @@ impl Engine {
             let fetch = Some(fetches.entry(issuer.id).or_default())
                 .filter(|it| it.is_due(issuer, now_ms))?;
             let TokenIssuer { id, version, jwks_url, jwks_ca, .. } = issuer.clone();
-            let error = fetch.error.take().filter(|_| fetch.version == version);
+            let error = fetch.current_error(issuer).cloned();
             *fetch = FetchState {
                 version,
                 started_ms: now_ms,
@@ -182,5 +193,21 @@ impl Engine {
             Some(IssuerSource { id, version, jwks_url, jwks_ca })
         };
         state.issuers().filter(|it| !it.jwks_url.is_empty()).filter_map(start).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn login_waits_for_a_fetch_after_a_failure_at_an_earlier_version() {
+        let error = Some("the issuer was changed during the fetch".to_owned());
+        let mut fetch =
+            FetchState { version: 7, started: 2, finished: 2, error, ..FetchState::default() };
+        let issuer = |version| TokenIssuer { version, ..TokenIssuer::default() };
+        assert_eq!(fetch.request(&issuer(7)), None);
+        assert_eq!(fetch.request(&issuer(8)), Some(2));
+        assert!(fetch.is_requested);
     }
 }
