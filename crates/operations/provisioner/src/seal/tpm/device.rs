@@ -61,6 +61,8 @@ impl TpmDevice {
         if !file.metadata()?.file_type().is_char_device() {
             return Err(TpmFailure::Other(format!("{} is not a TPM's device", path.display())));
         }
+        // Without a resource manager, as behind an emulator, two processes would read each other's responses.
+        file.lock()?;
         Ok(Self { file, handles: Vec::new() })
     }
 
