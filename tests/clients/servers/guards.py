@@ -1,5 +1,6 @@
 """Who may claim a server, pose as one, call one, and become the first admin."""
 
+import contextlib
 import json
 import os
 import secrets
@@ -85,8 +86,12 @@ assert "signature is verified" in strongroom("init", first, second, third, "--di
 assert ssl.get_server_certificate((first.address, 2223)) and not (third.dir / "token").exists()
 assert_healthy("prod", [first, second, third])
 make_key("prod", "kept")
-for file in [*Path("prod").rglob("*"), *Path().glob("server-*/**/*"), *Path().glob("*.log")]:
-    assert not file.is_file() or not any(it in file.read_bytes() for it in [b"-password", b"correct horse"]), file
+# A backup's temporary files may vanish meanwhile, which `os.walk` tolerates for directories.
+folders = [it for top in ["prod", first.dir, second.dir, third.dir] for it in os.walk(top)]
+for file in [*(Path(folder, name) for folder, _, names in folders for name in names), *Path().glob("*.log")]:
+    with contextlib.suppress(FileNotFoundError):
+        content = file.read_bytes() if file.is_file() else b""
+        assert not any(it in content for it in [b"-password", b"correct horse"]), file
 
 # The claim has ended the token, and only the owner's certificates count.
 refused("belongs to another owner", "init", first, "--dir", "other", *INIT)

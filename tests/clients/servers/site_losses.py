@@ -6,6 +6,7 @@ With $WEED, the destination is a bucket of that SeaweedFS program. The times are
 import multiprocessing
 import os
 import random
+import signal
 import statistics
 import time
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
@@ -40,10 +41,6 @@ def make_keys(ledger):
             time.sleep(0.1)
 
 
-def backups():
-    return {line.split()[0] for line in strongroom("backup", "list", "--dir", "prod").splitlines()}
-
-
 def sign_and_find(labels):
     session = pkcs11_session(MODULE, USER_PIN)
     session.sign(session.findObjects([(PyKCS11.CKA_LABEL, "signer")])[0], bytes(32), PyKCS11.Mechanism(PyKCS11.CKM_ECDSA))
@@ -71,8 +68,9 @@ for number in range(ROUNDS):
     wait_for("the first key", lambda it=ledger: it.exists() and it.read_text())
     if number == 0:
         # Some new key must survive.
-        known = backups()
-        wait_for("a backup of a new key", lambda: backups() - known)
+        os.kill(program.pid, signal.SIGSTOP)
+        wait_for_backup("prod")
+        os.kill(program.pid, signal.SIGCONT)
     # Chooses the moment of the loss.
     time.sleep(random.uniform(1, 8) if IS_FULL else random.uniform(0, 1))
     with ThreadPoolExecutor() as pool:

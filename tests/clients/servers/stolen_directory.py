@@ -10,9 +10,8 @@ import PyKCS11
 from harness import INIT, MODULE, USER_PIN, Server, assert_healthy, labels, pkcs11_session, problems, status, strongroom, wait_for, wait_for_backup
 
 
-def write_seal(passphrase):
+def write_seal():
     """The seal's program notes the keys that it is given, so that the test can search for them."""
-    Path("seal-passphrase").write_text(passphrase)
     Path("seal").write_text(f"""#!/bin/sh
 cd {os.getcwd()}
 cipher() {{ openssl enc -aes-256-cbc -pbkdf2 -pass file:seal-passphrase "$@"; }}
@@ -30,7 +29,8 @@ def files_with(secret):
     return [it for it in files if any(form in it.read_bytes() for form in forms)]
 
 
-write_seal(passphrase := secrets.token_hex())
+write_seal()
+Path("seal-passphrase").write_text(passphrase := secrets.token_hex())
 server = Server("--seal", f"command:{os.path.abspath('seal')}")
 strongroom("init", server, "--dir", "prod", *INIT)
 assert [it["disk-protection"] for it in status("prod")["hsms"]] == ["command"]
@@ -49,12 +49,12 @@ assert seal_keys
 for secret in [key, *seal_keys, b"admin-password", b"user-password", Path("passphrase").read_bytes().strip()]:
     assert not files_with(secret)
 
-write_seal(secrets.token_hex())
+Path("seal-passphrase").write_text(secrets.token_hex())
 server.start()
 wait_for("the HSM waits for its seal", lambda: any("seal" in it for it in problems("prod", "hsm-down")))
 assert server.get("/ready")[0] == 503
 
-write_seal(passphrase)
+Path("seal-passphrase").write_text(passphrase)
 assert_healthy("prod", [server])
 assert labels("prod") == {"payroll"}
 print("stolen_directory: done")
