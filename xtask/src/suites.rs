@@ -77,7 +77,9 @@ pub(crate) fn fuzz(arguments: &[String]) -> Result {
     if rest == ["model"] {
         return model();
     }
-    run(&mut cargo(&["build", "--release", "--workspace", "--bin", "strongroom-fuzz"]))?;
+    let optimised = "--config=profile.release.package.strongroom-fuzz.opt-level=3";
+    run(cargo(&["build", "--release", "--workspace", "--bin", "strongroom-fuzz"])
+        .args(blind.then_some(optimised)))?;
     let program = release().join("strongroom-fuzz");
     if blind {
         return run(Command::new(program).args(rest).current_dir(root()));
@@ -96,7 +98,7 @@ pub(crate) fn fuzz(arguments: &[String]) -> Result {
     let triple = host_triple()?;
     // With --target the flags hold for the fuzz program alone, not for build scripts.
     run(cargo(&["build", "--release", "-p", "strongroom-fuzz", "--features", "libfuzzer"])
-        .arg("--config=profile.release.package.strongroom-fuzz.opt-level=3")
+        .arg(optimised)
         .args(["--bin", "strongroom-libfuzzer", "--target", &triple, "--target-dir"])
         .arg(&folder)
         .env("RUSTFLAGS", COVERAGE))?;
