@@ -84,6 +84,7 @@ fn status_tells_programs_who_leads_who_lags_and_what_there_is_to_do() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn a_whole_region_moves_to_other_addresses_and_no_key_is_lost() {
     for mut region in [Region::cluster("moving", 3), Region::with_witness("moving-witness")] {
         let keys = labels(&region);
@@ -200,6 +201,7 @@ fn labels(region: &Region) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn hsms_are_sealed_with_a_passphrase_from_the_next_start_on() {
     let region = Region::cluster("passphrase", 3);
     let keys = labels(&region);

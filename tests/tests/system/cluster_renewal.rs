@@ -11,6 +11,7 @@ use serde_json::Value;
 use strongroom_tests::{Load, Region, command_line, kill_hard, logged_in, message, stop};
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn programs_go_on_over_a_new_key_of_the_cluster_and_refuse_the_lost_hsm() {
     let region = Region::cluster("renewal", 3);
     let config = region.variable("STRONGROOM_CONFIG");

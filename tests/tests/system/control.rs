@@ -106,6 +106,7 @@ fn awss_cli_does_every_operation_and_tells_each_error_that_is_declared() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn a_cluster_outlives_its_control_plane_its_hsms_and_a_time_without_any() {
     assert!(run("lifecycle").contains("lifecycle: done"));
 }
@@ -117,6 +118,7 @@ fn the_operators_commands_work_on_a_control_plane_as_on_up_and_agree_with_the_ap
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn a_control_plane_that_ends_at_any_step_is_taken_over_by_the_next_one() {
     assert!(run("kills").contains("kills: done"));
 }
@@ -165,6 +167,7 @@ fn the_doctor_names_the_part_that_fails_and_no_other() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn a_backup_begins_another_cluster_whenever_the_control_plane_ends() {
     assert!(run("backups").contains("backups: done"));
 }
@@ -175,6 +178,7 @@ fn failed_backups_and_deletions_cost_no_key_restart_or_majority() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn backups_are_made_kept_and_shared_as_their_account_says() {
     assert!(run("keeping").contains("keeping: done"));
 }
@@ -213,6 +217,7 @@ fn a_collector_is_told_what_is_measured() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn keys_and_users_go_to_a_cluster_that_was_restored_from_a_backup() {
     assert!(run("clones").contains("clones: done"));
 }

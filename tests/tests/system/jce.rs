@@ -6,6 +6,7 @@ use std::process::Stdio;
 use strongroom_tests::{Java, LocalToken, Program, Region, Token as _, kill_hard};
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn java_programs_use_the_cluster_and_do_not_notice_that_an_hsm_dies() {
     let region = Region::cluster("jce", 3);
     // A busy machine may take its time to elect a leader.

@@ -93,6 +93,7 @@ fn pykmips_integration_tests_pass() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn groups_rights_states_and_limits_hold() {
     script(&with_gateway(Region::up("kmip-guards")), "guards.py").arg(free_address()).ok();
 }
@@ -117,6 +118,7 @@ fn oasis_mandatory_cases_pass() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn no_acknowledged_key_is_lost_when_gateways_and_hsms_are_killed() {
     let region = with_gateway(Region::cluster("kmip-kills", 3));
     let rounds = if full() { "20" } else { "2" };

@@ -47,12 +47,14 @@ fn boto3_assumes_a_kms_role_with_a_web_identity() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn no_other_region_acts_as_a_kms_emulator() {
     let options = &["--region", "eu-west-3", "--account", "444455556666"];
     pytest(&Region::with_kms_and("kms-no-emulator", options), &["no_emulator"]);
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn gateways_work_side_by_side_while_they_and_an_hsm_are_killed() {
     let region = Region::with_kms("gateways", 3);
     pytest_matching(&region, &["gateways"], &format!("not {READS_MEMORY}"));
@@ -71,6 +73,7 @@ fn kubernetes_and_awss_kms_are_served_while_hsms_are_killed() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn accounts_outlast_restores_and_months_without_a_gateway() {
     pytest(&Region::with_kms("accounts", 1), &["operating"]);
 }

@@ -110,6 +110,7 @@ fn round(
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn keys_rotate_while_programs_sign_and_decrypt_and_none_notices() {
     let region = Region::cluster("rotation", 3);
     let user = User::crypto_user(&region);

@@ -67,6 +67,7 @@ fn token_logins_survive_key_rotation_failures_and_a_restore() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn commands_at_once_and_at_wrong_targets_do_no_harm() {
     run("wrong_targets");
 }
@@ -84,6 +85,7 @@ fn status_names_the_kinds_of_released_servers_too() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn init_add_replace_and_restore_finish_after_being_killed() {
     run("kills");
 }
@@ -190,6 +192,7 @@ fn cluster_that_0_3_0_restored_counts_as_another_branch() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn backups_beyond_one_line_are_listed() {
     run("many_backups");
 }
@@ -206,6 +209,7 @@ fn the_console_shows_a_cluster_of_servers_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn a_client_follows_the_successor_key_and_refuses_the_old_one() {
     run_with("successor", |script| script.env("RELEASED_PROGRAMS", ""));
 }

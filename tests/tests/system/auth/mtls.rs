@@ -74,6 +74,7 @@ fn with(region: &Region, user: &User, config: &Path, command: &str) -> std::proc
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn clients_without_a_certificate_are_turned_away_once_that_is_enforced() {
     let region = Region::cluster("mtls", 3);
     let admin = User::admin(&region);

@@ -8,6 +8,7 @@ use super::listed;
 use crate::cli::calling::{User, data, refusal, single};
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn password_rotates_under_load_and_old_replicas_lock_nobody() {
     let region = Region::cluster("password-rotation", 3);
     let old = User::crypto_user(&region);

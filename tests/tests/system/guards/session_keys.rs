@@ -6,6 +6,7 @@ use strongroom_tests::{Region, full, logged_in};
 const THREADS: usize = 32;
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn destroyed_session_keys_stay_destroyed_on_three_hsms() {
     let region = Region::cluster("session-keys", 3);
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
