@@ -160,8 +160,7 @@ fn pack_and_build_tests(scope: Scope, wanted: &Wanted, times: &mut Times) -> Res
         }
     }
     times.end_of("building and packing the product");
-    // Only the larger scopes pay for debug assertions in the libraries.
-    let programs = programs::build(wanted, scope.system || scope.full)?;
+    let programs = programs::build(wanted, scope)?;
     times.end_of("building the tests");
     Ok(programs)
 }
