@@ -47,6 +47,8 @@ pub(crate) fn run(
         // The HSM gets what was decoded and checked here, not the caller's bytes.
         let mut reply = match allowed {
             Ok(()) => hsm.exchange(&request).map_err(io::Error::other)?,
+            // The HSM is erased. A refusal would be taken for its own, but after a closed connection callers ask another.
+            Err(_) if server.claimed().is_none() => break,
             Err(refusal) => AdminReply { error: refusal.to_string(), ..AdminReply::default() },
         };
         if let Some(status) = &mut reply.status {
