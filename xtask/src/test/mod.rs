@@ -160,7 +160,8 @@ fn pack_and_build_tests(scope: Scope, wanted: &Wanted, times: &mut Times) -> Res
         }
     }
     times.end_of("building and packing the product");
-    let programs = programs::build(wanted, scope)?;
+    // Only the larger scopes pay for debug assertions in the libraries.
+    let programs = programs::build(wanted, scope.system || scope.full)?;
     times.end_of("building the tests");
     Ok(programs)
 }

@@ -4,36 +4,32 @@ use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::Scope;
 use super::wanted::Wanted;
 use crate::build;
 use crate::progress::Progress;
 use crate::run::{Result, cargo, member, messages, root};
 
-/// Libraries that unit tests get under `--system` in a build of their own, with debug assertions and without optimisation.
-/// Only then does clap check a grammar. Ours depend on it, so cargo must compile them again anyway.
-const CLAP_AND_DEPENDANTS: [&str; 7] = [
+/// Libraries that unit tests can get in a build of their own, with debug assertions and without optimisation. Only then
+/// does clap check a grammar, and openraft its invariants. The others depend on those two, so cargo must compile them
+/// again anyway.
+const WITH_ASSERTIONS: [&str; 19] = [
     "clap_builder",
     "clap",
     "clap_complete",
     "clap_mangen",
-    "strongroom-cli",
-    "strongroom-diagnosis",
-    "strongroom-region",
-];
-
-/// Those that `--full` adds, so that openraft checks its invariants.
-const OPENRAFT_AND_DEPENDANTS: [&str; 12] = [
     "openraft",
     "strongroom-audit-tools",
     "strongroom-bench",
+    "strongroom-cli",
     "strongroom-cluster",
     "strongroom-control",
+    "strongroom-diagnosis",
     "strongroom-fuzz",
     "strongroom-host-agent",
     "strongroom-hsm",
     "strongroom-owner",
     "strongroom-provisioner",
+    "strongroom-region",
     "strongroom-server",
     "strongroom-sim",
 ];
@@ -70,14 +66,13 @@ impl Program {
     }
 }
 
-/// Builds the programs that hold the wanted tests. The larger scopes compile some libraries a second time, with debug
-/// assertions.
+/// Builds the programs that hold the wanted tests. `with_assertions` compiles [`WITH_ASSERTIONS`] a second time.
 ///
 /// # Errors
 /// If something does not build.
-pub(super) fn build(wanted: &Wanted, scope: Scope) -> Result<Vec<Program>> {
+pub(super) fn build(wanted: &Wanted, with_assertions: bool) -> Result<Vec<Program>> {
     let mut product = if wanted.product { build::packages()? } else { HashSet::new() };
-    if !scope.system && !scope.full {
+    if !with_assertions {
         let build = |selection| compile(cargo_test().args(selection), &product);
         return wanted.all_tests().map_or(Ok(Vec::new()), build);
     }
@@ -88,8 +83,7 @@ pub(super) fn build(wanted: &Wanted, scope: Scope) -> Result<Vec<Program>> {
     }
     if let Some(selection) = wanted.unit_tests() {
         let mut command = cargo_test();
-        let openraft = OPENRAFT_AND_DEPENDANTS.into_iter().filter(|_| scope.full);
-        for package in CLAP_AND_DEPENDANTS.into_iter().chain(openraft) {
+        for package in WITH_ASSERTIONS {
             for setting in ["debug-assertions=true", "overflow-checks=true", "opt-level=0"] {
                 command.arg(format!("--config=profile.release.package.{package}.{setting}"));
             }
