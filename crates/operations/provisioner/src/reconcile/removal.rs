@@ -115,7 +115,11 @@ impl<'a> Removal<'a> {
         if !self.wait_until_removable(&mut coordinator)? {
             return Ok(());
         }
-        self.archive_audit_log(&mut coordinator)?;
+        if let Err(error) = self.archive_audit_log(&mut coordinator) {
+            // Another command, or this one before it reconnected, may just have removed it.
+            let is_removed = self.wait_until_removed(&mut coordinator, VOTE_LOSS_TIMEOUT)?;
+            return if is_removed { Ok(()) } else { Err(error) };
+        }
         if status.hsm_id == self.hsm.hsm_id {
             // The others have come back in the meantime, and this one is about to end.
             let others: Vec<_> = self.others().cloned().collect();
