@@ -89,9 +89,11 @@ fn end(process: u32, signal: &str) {
     }
 }
 
-/// Whether a process exists and is not a zombie.
+/// Whether a process has a thread left. It shows as a zombie earlier, while other threads still keep its locks and ports.
 fn alive(process: u32) -> bool {
     let Ok(stat) = std::fs::read_to_string(format!("/proc/{process}/stat")) else { return false };
     // "PID (NAME) STATE …": the name may hold anything but ends at the last parenthesis.
-    stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with(['Z', 'X']))
+    let Some((_, fields)) = stat.rsplit_once(") ") else { return false };
+    let has_other_threads = !matches!(fields.split(' ').nth(17), Some("0" | "1"));
+    has_other_threads || !fields.starts_with(['Z', 'X'])
 }
