@@ -43,13 +43,14 @@ def wait_for(what, condition, seconds=90):
     return found
 
 
-def attempt(*arguments, env=None, program=STRONGROOM):
-    command = [program, *map(str, arguments)]
+def attempt(*arguments, env=None, program=None):
+    # Not a default argument, since a script may change it.
+    command = [program or STRONGROOM, *map(str, arguments)]
     return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, start_new_session=True,
                           env={**os.environ, **(env or {})})
 
 
-def strongroom(*arguments, env=None, program=STRONGROOM):
+def strongroom(*arguments, env=None, program=None):
     ran = attempt(*arguments, env=env, program=program)
     assert ran.returncode == 0, (arguments, ran.stdout, ran.stderr)
     return ran.stdout
@@ -111,12 +112,12 @@ def pkcs11_session(module, pin):
 class Server:
     """`strongroom server` on an address of its own. `str` gives the name that commands take."""
 
-    def __init__(self, *options, token="token", address=None, port=2226, env=None, program=STRONGROOM):
+    def __init__(self, *options, token="token", address=None, port=2226, env=None, program=None):
         self.address, self.port = address or self.free_address(), port
         self.dir = Path(f"server-{secrets.token_hex(4)}")
         self.log = Path(f"{self.dir}.log")
         self.options = [*options, *(["--token-file", token] if token else [])]
-        self.env, self.program = env or {}, program
+        self.env, self.program = env or {}, program or STRONGROOM
         self.process = None
         STARTED.append(self)
         self.start()
@@ -140,8 +141,12 @@ class Server:
         assert self.process.wait() == 0, self.log.read_text()
 
     def children(self):
-        tasks = Path(f"/proc/{self.process.pid}/task").glob("*/children")
-        return [int(child) for task in tasks for child in task.read_text().split()]
+        try:
+            tasks = Path(f"/proc/{self.process.pid}/task").glob("*/children")
+            return [int(child) for task in tasks for child in task.read_text().split()]
+        except (FileNotFoundError, ProcessLookupError):
+            # A thread has just ended, and passed its children to another.
+            return self.children()
 
     def kill(self):
         """The machine loses its power."""
