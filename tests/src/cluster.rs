@@ -161,6 +161,25 @@ impl Region {
         });
     }
 
+    /// The audit records of all changes by this command so far. An HSM writes them in batches and in order, so this
+    /// waits for the record of a later change: the login of an earlier query.
+    ///
+    /// # Panics
+    /// If that record does not come.
+    #[must_use]
+    pub fn audited_changes(&self, command: &str) -> Vec<Value> {
+        let last_index = self.hsms().iter().filter_map(|hsm| hsm["log-index"].as_u64()).max();
+        let mut records: Vec<Value> = Vec::new();
+        crate::wait_until("the audit log has all earlier changes", || {
+            let query = self.program("strongroom").args(["audit", "query", "--kind", "change"]);
+            let lines = query.arg("--dir").arg(self.dir()).text();
+            records = lines.lines().map(|it| serde_json::from_str(it).expect("JSON")).collect();
+            records.iter().any(|record| record["index"].as_u64() > last_index)
+        });
+        records.retain(|record| record["command"] == command);
+        records
+    }
+
     /// An HSM's id: `hsm-…`.
     ///
     /// # Panics

@@ -38,9 +38,8 @@ fn lines(site: &Site, server: &str) -> String {
 
 /// Logins of the crypto user that the HSM has recorded.
 fn logins(region: &Region) -> usize {
-    region.wait_until_equal();
-    let query = program("strongroom").args(["audit", "query", "--dir"]).arg(region.dir());
-    query.args(["--user", "crypto_user", "--command", "open-login"]).text().lines().count()
+    let logins = region.audited_changes("open-login");
+    logins.iter().filter(|login| login["target_user"] == "crypto_user").count()
 }
 
 /// Connects some clients, and returns how often the server logged in.

@@ -68,11 +68,7 @@ fn password_rotates_under_load_and_old_replicas_lock_nobody() {
     log_in(&new).expect("C_Login");
     module.finalize().expect("C_Finalize");
 
-    let query = |command: &str| {
-        let strongroom =
-            region.program("strongroom").args(["audit", "query", "--command", command]);
-        strongroom.arg("--dir").arg(region.dir()).text()
-    };
+    let query = |command| serde_json::Value::from(region.audited_changes(command)).to_string();
     assert!(query("rotate-password").contains(r#""keep_previous_seconds":3600"#));
     assert_eq!(query("open-login").matches(r#""previous_password":true"#).count(), 7);
 }

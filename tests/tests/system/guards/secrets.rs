@@ -56,8 +56,7 @@ fn the_owner_unlocks_the_only_admin() {
     sign.arg("-out").arg(&signature).arg(region.dir().join("unlock-statement")).ok();
     unlock().arg("--signature").arg(&signature).ok();
     region.admin(create).ok();
-    let query = ["audit", "query", "--command", "unlock-admin"];
-    assert_eq!(region.program("strongroom").args(query).text().lines().count(), 1);
+    assert_eq!(region.audited_changes("unlock-admin").len(), 1);
 
     // A signature counts once.
     lock_out();
