@@ -98,6 +98,8 @@ struct HsmState {
     /// Its disk's position when its last process ended.
     noted: Option<DiskPosition>,
     welcomed_by: Vec<(NodeId, Peer)>,
+    /// Its server's name, if it is on one.
+    name: String,
 }
 
 impl Hsm {
@@ -169,7 +171,7 @@ impl Hsm {
             device_key: self.device_key(),
             sealing_key: self.secrets.sealing_key.public_key().to_vec(),
             level: self.software(),
-            name: String::new(),
+            name: self.lock().name.clone(),
         }
     }
 
@@ -201,6 +203,11 @@ impl Hsm {
     pub fn becomes(&self, node: NodeId, welcomed_by: Vec<(NodeId, Peer)>) {
         let mut inner = self.lock();
         (inner.node, inner.welcomed_by) = (node, welcomed_by);
+    }
+
+    /// Puts it on a server with this name.
+    pub fn set_name(&self, name: &str) {
+        name.clone_into(&mut self.lock().name);
     }
 
     /// A person accepts that its disk may be older than the note says.

@@ -5,10 +5,10 @@
 //! time, real randomness or the order of a hash map for anything that a trace shows.
 //!
 //! - [`scenario`]: the runs; [`faults`], [`disasters`], [`distance`] and [`slow_machines`]: the failures;
-//!   [`workload`]: the clients' work.
+//!   [`workload`]: the clients' work; `owner`: the owner's commands.
 //! - [`world`], [`hsm`], [`client`], [`cluster`]: the participants.
 //! - [`lockstep`], [`network`], [`disk`], [`random`], [`trace`]: the virtual parts.
-//! - [`history`], [`check`]: the checks.
+//! - [`history`], [`check`], `invariants`: the checks.
 //! - [`mutant`]: deliberate bugs that the checks must catch.
 //! - [`throughput`]: a separate model of how the load is spread over up to 28 HSMs.
 
@@ -28,10 +28,12 @@ pub mod distance;
 pub mod faults;
 pub mod history;
 pub mod hsm;
+mod invariants;
 pub mod lockstep;
 pub mod logins;
 pub mod mutant;
 pub mod network;
+mod owner;
 pub mod random;
 pub mod scenario;
 pub mod slow_machines;

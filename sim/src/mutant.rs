@@ -71,6 +71,12 @@ pub enum Mutant {
     LoginMaxAge,
     /// Logins outlive their binding.
     BindingRemoval,
+    /// Only an admin can reset the gateways' user, so a quorum stops a rotation.
+    GatewayResetByAdmin,
+    /// The cluster does not report old logins of the gateways, so only a directory knows of them.
+    UnreportedOldLogins,
+    /// After a rotation, backups wait for the new kit to sign the cluster's key.
+    BackupNeedsCertificate,
 }
 
 /// All of them, the scenario that each is run in, and the seeds within which it must be noticed.
@@ -104,6 +110,9 @@ pub const MUTANTS: &[(Mutant, &str, u64)] = &[
     (Mutant::TokenExpiry, "bindings", 5),
     (Mutant::LoginMaxAge, "bindings", 5),
     (Mutant::BindingRemoval, "bindings", 5),
+    (Mutant::GatewayResetByAdmin, "owner", 20),
+    (Mutant::UnreportedOldLogins, "owner", 40),
+    (Mutant::BackupNeedsCertificate, "owner", 20),
 ];
 
 /// A mutant by name.
@@ -176,6 +185,9 @@ impl Mutant {
             | Self::LoginMaxAge
             | Self::BindingRemoval
             | Self::NoAddress
+            | Self::GatewayResetByAdmin
+            | Self::UnreportedOldLogins
+            | Self::BackupNeedsCertificate
             | Self::ForgottenMasking => {}
         }
     }

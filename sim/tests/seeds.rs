@@ -33,7 +33,7 @@ fn holds(name: &str, seeds: std::ops::Range<u64>) {
 fn the_same_seed_gives_the_same_trace() {
     let names = [
         "crashes", "network", "five", "logins", "theft", "witness", "recovery", "upgrade",
-        "bindings",
+        "bindings", "owner",
     ];
     for name in selected(names) {
         let trace = run(name, 11).trace;
@@ -132,6 +132,28 @@ fn hsms_of_two_versions_are_one_cluster_until_the_newer_one_is_agreed_on() {
 #[test]
 fn no_snapshot_and_no_copy_costs_a_key() {
     holds("copies", 1..4);
+}
+
+#[test]
+fn interrupted_commands_of_the_owner_are_finished_from_any_directory() {
+    for seed in 1..5 {
+        assert!(run("owner", seed).totals.changes > 5);
+    }
+}
+
+#[test]
+fn faults_of_a_kit_rotation_are_noticed() {
+    for (mutant, expected) in selected([
+        (Mutant::BackupNeedsCertificate, "backups have stopped"),
+        (Mutant::GatewayResetByAdmin, "a repeated command does not finish"),
+        (Mutant::UnreportedOldLogins, "after a rotation, an earlier login"),
+    ]) {
+        let problem = mutant::noticed(Some(mutant), "owner", 1, 40).map(|(_, problem)| problem);
+        assert!(
+            problem.as_ref().is_some_and(|it| it.starts_with(expected)),
+            "{mutant:?}: {problem:?}"
+        );
+    }
 }
 
 #[test]

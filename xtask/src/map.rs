@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 const SERVER_CRATES: [&str; 2] = ["server", "owner"];
-const CONTROL_PLANE_CRATES: [&str; 4] = ["control", "console", "host-agent", "region"];
+const CONTROL_PLANE_CRATES: [&str; 5] = ["control", "console", "diagnosis", "host-agent", "region"];
 
 /// Compares the tables with the manifests, given by crate. A row lists exactly the direct dependencies, or says `all`.
 pub(crate) fn check(architecture: &str, manifests: &BTreeMap<String, String>) -> Vec<String> {

@@ -40,6 +40,7 @@ fn main() -> ExitCode {
 }
 
 fn report(e: Error) -> ExitCode {
+    tracing::debug!(target: "strongroom::exit", kind = e.kind_name(), "the command has failed");
     if !commands::log::divert(tracing::Level::ERROR, &e) {
         eprintln!("strongroom: {}", strongroom_files::escape::lines(&e.to_string()));
     }

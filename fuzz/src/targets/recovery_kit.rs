@@ -2,7 +2,7 @@
 
 use strongroom_crypto::{Hash, SecretBytes};
 use strongroom_files::pem;
-use strongroom_provisioner::kit::{KitFile, KitHolders, RecoveryKit, share_path};
+use strongroom_kit::{KitFile, KitHolders, RecoveryKit, share_path};
 
 const LABEL: &str = "STRONGROOM KIT SHARE";
 /// The magic and the checksum.

@@ -2,12 +2,10 @@
 
 use std::sync::OnceLock;
 
+use strongroom_kit::RecoveryKit;
+use strongroom_kit::callers::{Caller, CallerRole};
+use strongroom_protocols::server::{ClaimToken, ProverSide, ServerGreeting, read_line, write_line};
 use strongroom_provisioner::backup_files::BackupName;
-use strongroom_provisioner::driver::server_protocol::{
-    ClaimToken, ProverSide, ServerGreeting, read_line, write_line,
-};
-use strongroom_provisioner::kit::RecoveryKit;
-use strongroom_provisioner::kit::callers::{Caller, CallerRole};
 use strongroom_provisioner::service_health::HttpAnswer;
 use strongroom_server::authenticate_for_fuzzing;
 

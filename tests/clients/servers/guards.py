@@ -13,7 +13,7 @@ from pathlib import Path
 
 import PyKCS11
 from harness import (INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, labels, make_key, pkcs11_session, refused,
-                     status, strongroom, wait_for)
+                     refused_as, status, strongroom, wait_for)
 import messages
 
 
@@ -27,7 +27,15 @@ def call(server, identity, request):
         if greeting != "Ready":
             return greeting
         print(json.dumps(request), file=lines, flush=True)
-        return json.loads(lines.readline())
+        reply = json.loads(lines.readline())
+        return {**reply, **json.loads(lines.readline())} if "Refused" in reply else reply
+
+
+def receive(tls, count):
+    try:
+        return tls.recv(count)
+    except OSError:
+        return b""
 
 
 def false_server(address, received):
@@ -37,13 +45,14 @@ def false_server(address, received):
     listener = socket.create_server((address, 2226))
 
     def serve():
-        with listener, context.wrap_socket(listener.accept()[0], server_side=True) as tls:
-            tls.sendall(b'"Unclaimed"\n')
-            tls.sendall(tls.recv(32))
-            try:
-                received.append(tls.recv(4096))
-            except OSError:
-                received.append(b"")
+        with listener:
+            # A command first only looks at a server, and hangs up.
+            while not received:
+                with context.wrap_socket(listener.accept()[0], server_side=True) as tls:
+                    tls.sendall(b'"Unclaimed"\n')
+                    if proof := receive(tls, 32):
+                        tls.sendall(proof)
+                        received.append(receive(tls, 4096))
 
     thread = threading.Thread(target=serve)
     thread.start()
@@ -62,7 +71,7 @@ assert str(third.dir / "token") in third.log.read_text() and third.get("/ready")
 # Bad input changes nothing, here or there.
 refused("does not have this token", "init", first, "--dir", "prod", *KIT, "--token-file", "wrong-token")
 refused("does not have this token", "init", first, second, third, "--dir", "prod", *INIT)
-refused("named twice", "init", first, first, "--dir", "prod", *INIT)
+refused_as("invalid-request", "init", first, first, "--dir", "prod", *INIT)
 refused("same server", "init", first, f"alias={first}", "--dir", "prod", *INIT)
 refused("another fingerprint", "init", first, "--dir", "prod", *INIT, "--fingerprint", second.fingerprint())
 refused(messages.PASSWORD_LENGTH, "init", first, "--dir", "prod", *OWNER, "--user-password-file", "short")
@@ -97,9 +106,9 @@ for file in [*(Path(folder, name) for folder, _, names in folders for name in na
 refused("belongs to another owner", "init", first, "--dir", "other", *INIT)
 assert "Refused" in call(first, "stranger", "Describe")
 assert "Info" in call(first, "prod/viewer", "Describe")
-assert "needs operator.key" in call(first, "prod/viewer", "Restart")["Refused"]
-assert messages.NEEDS_KIT in call(first, "prod/operator", {"Erase": {"force": True}})["Refused"]
-assert "may still have keys" in call(first, "prod/operator", {"Erase": {"force": False}})["Refused"]
+assert call(first, "prod/viewer", "Restart")["code"] == "forbidden"
+assert call(first, "prod/operator", {"Erase": {"force": True}})["code"] == "forbidden"
+assert call(first, "prod/operator", {"Erase": {"force": False}})["code"] == "prohibited"
 assert "no backup" in call(first, "prod/operator", {"FetchBackup": "../../claim.json"})["Refused"]
 Path("server.crt").write_text(json.loads((second.dir / "claim.json").read_text())["claim"]["certificate"])
 shutil.copy(second.dir / "server.key", "server.key")
@@ -135,7 +144,7 @@ wait_for("the stolen HSM runs", lambda: third.metric("strongroom_hsm_up") == 1)
 assert "answers there, and not that of" in status("prod")["hsms"][2]["problem"]
 for directory in ["prod", "before"]:
     refused("sequence", "doctor", "--dir", directory)
-refused(messages.NO_MAJORITY, "status", "--dir", "rebuilt", "--kit", "prod/recovery-kit", *KIT)
+refused_as("no-leader", "status", "--dir", "rebuilt", "--kit", "prod/recovery-kit", *KIT)
 third.kill()
 for server in [first, second, successor]:
     server.start()
@@ -150,7 +159,7 @@ rebuild = ["init", first, second, "--kit", "prod/recovery-kit", *KIT, "--dir"]
 for _ in range(6):
     refused("sets none", *rebuild, "prod", "--admin-password-file", "wrong-passphrase")
 refused(messages.CANNOT_BE_CHANGED, *rebuild, "fips", "--mode", "FIPS")
-refused(messages.NO_SUCH_SERVER, *rebuild, "more", Server.free_address())
+refused_as("unknown-server", *rebuild, "more", Server.free_address())
 strongroom(*rebuild, "pinned", "--pin", "--once", "--admin-password-file", "admin-password")
 assert json.loads(Path("pinned/client.json").read_text())["cluster_key"]
 refused("without --once", *rebuild, "pinned", "--once", "--kms")

@@ -63,6 +63,18 @@ def refused(words, *arguments, env=None):
     return ran.stdout
 
 
+def refused_as(kind, *arguments):
+    """The command fails with this kind of refusal."""
+    ran = attempt(*arguments, env={"STRONGROOM_LOG": "strongroom::exit=debug"})
+    assert ran.returncode != 0 and f'kind="{kind}"' in ran.stderr, (kind, arguments, ran.stdout, ran.stderr)
+
+
+def killed_at(text, *arguments):
+    """The command is killed when it is about to print this."""
+    ran = attempt(*arguments, env={"LD_PRELOAD": os.environ["KILL_LIBRARY"], "KILL_AT_TEXT": text})
+    assert ran.returncode == -signal.SIGKILL, (text, arguments, ran.stdout, ran.stderr)
+
+
 def status(directory):
     return json.loads(attempt("status", "--json", "--dir", directory).stdout)
 

@@ -13,7 +13,7 @@ from harness import ADMIN_PIN, INIT, IS_FULL, KIT, STRONGROOM, Server, attempt, 
 import messages
 
 USERS = ["kms_gateway", "kmip_gateway"]
-SECRETS = {"renew": [*KIT, "--admin-password-file", "admin-password"], "unlock": KIT}
+SECRETS = {"renew": KIT, "unlock": KIT}
 
 
 def lock_out(directory, users, role="crypto-user"):
@@ -77,14 +77,13 @@ first.stop()
 first.start()
 wait_for("both gateways serve", lambda: first.metric("strongroom_gateway_up") == 2)
 
-# Without their keys they stay down. The admin is locked too, and `renew` needs that one.
+# Without their keys they stay down. The admin is locked too.
 remove_keys(first, USERS)
 first.stop()
 first.start()
 assert_reported("prod", f"the server {first}: its KMIP gateway does not start")
 assert first.metric("strongroom_gateway_up") == 0
 wait_for("/ready is about the HSM alone", lambda: first.get("/ready")[0] == 200)
-refused("--admin-password-file", "renew", "--dir", "prod", *KIT)
 lock_out("prod", ["admin"], "admin")
 running = child(second, "kms")
 run_cures("prod", "unlock", "renew")

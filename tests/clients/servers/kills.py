@@ -1,7 +1,7 @@
 """`init`, `add`, `replace` and `restore` are killed and repeated.
 
-The long form kills each at every one of its steps in turn, and checks the cluster each time. The short form kills one
-run after another, three steps later each time, until one gets through.
+One run after another is killed, a few steps later each time, until one gets through. The simulation tries each step of
+the first three on its own. It restores nothing, so the long form does that for `restore`.
 """
 
 import itertools
@@ -26,7 +26,7 @@ def survives_kills(name, prepare, check):
     for kills, step in enumerate(itertools.count(1, 1 if IS_FULL else 3)):  # noqa: B007
         if not is_killed(step, arguments):
             break
-        if IS_FULL:
+        if IS_FULL and name == "restore":
             strongroom(*arguments)
             check()
             arguments = prepare()
@@ -54,18 +54,14 @@ def prepare_init():
 
 
 def prepare_add():
-    if len(servers) > 3:
-        strongroom("leave", servers[-1], "--dir", "prod")
-        servers.pop().lose()
     servers.append(Server("--backup-to", "backups"))
     return ["add", servers[-1], "--dir", "prod", *OWNER, "--yes"]
 
 
 def prepare_replace():
-    """By turns under the same name and another."""
     lost = servers.pop(0)
     lost.lose()
-    servers.append(Server("--backup-to", "backups", address=lost.address if next(turns) % 2 else None))
+    servers.append(Server("--backup-to", "backups", address=lost.address))
     return ["replace", lost, servers[-1], "--dir", "prod", *OWNER, "--yes"]
 
 
@@ -74,7 +70,7 @@ def prepare_restore():
     return ["restore", "saved.backup", *servers, "--dir", "prod", "--kit", "saved.kit", *OWNER, "--yes"]
 
 
-servers, keys, turns = [], set(), itertools.count(1)
+servers, keys = [], set()
 survives_kills("init", prepare_init, check_cluster)
 keys.add("kept")
 make_key("prod", "kept")

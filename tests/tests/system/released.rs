@@ -308,7 +308,7 @@ fn upgrade_for_good(region: &Region, version: &str) {
     let output = region.strongroom("upgrade").arg("--raise").text();
     let restarts = output.matches(&format!("version {TODAY} (was {version})")).count();
     assert_eq!(restarts, 3, "{output}");
-    assert!(output.contains("the log is at level 3"), "{output}");
+    assert!(output.contains("the log is at level 4"), "{output}");
 }
 
 fn folder() -> PathBuf {

@@ -54,6 +54,16 @@ fn rotated_kit_ends_the_old_trust_and_keeps_every_key() {
 }
 
 #[test]
+fn rotation_ends_or_names_each_way_in_of_a_leaver() {
+    run("leaver");
+}
+
+#[test]
+fn dry_runs_change_nothing_and_any_directory_finishes_a_command() {
+    run("plans");
+}
+
+#[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn kit_is_rotated_with_gateways_and_released_clients() {
     let Some(old) = released_program("0.3.0") else { return };

@@ -12,7 +12,7 @@ use crate::run::{Result, cargo, member, messages, root};
 /// Libraries that unit tests can get in a build of their own, with debug assertions and without optimisation. Only then
 /// does clap check a grammar, and openraft its invariants. The others depend on those two, so cargo must compile them
 /// again anyway.
-const WITH_ASSERTIONS: [&str; 19] = [
+const WITH_ASSERTIONS: [&str; 24] = [
     "clap_builder",
     "clap",
     "clap_complete",
@@ -23,13 +23,18 @@ const WITH_ASSERTIONS: [&str; 19] = [
     "strongroom-cli",
     "strongroom-cluster",
     "strongroom-control",
+    "strongroom-description",
     "strongroom-diagnosis",
     "strongroom-fuzz",
     "strongroom-host-agent",
     "strongroom-hsm",
+    "strongroom-kit",
     "strongroom-owner",
+    "strongroom-planner",
+    "strongroom-protocols",
     "strongroom-provisioner",
     "strongroom-region",
+    "strongroom-seal-providers",
     "strongroom-server",
     "strongroom-sim",
 ];

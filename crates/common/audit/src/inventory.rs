@@ -94,6 +94,15 @@ pub struct OwnerInventory {
     /// The named credentials.
     #[prost(message, repeated, tag = "3")]
     pub credentials: Vec<CredentialEntry>,
+    /// Whether the kit's keys were generated for these holders, and were never split again; `None` if that is not recorded.
+    #[prost(bool, optional, tag = "4")]
+    pub has_only_these_holders: Option<bool>,
+    /// Whether the kit has replaced another.
+    #[prost(bool, tag = "5")]
+    pub was_rotated: bool,
+    /// The servers whose disks have the identity that they had before that.
+    #[prost(string, repeated, tag = "6")]
+    pub earlier_disks: Vec<String>,
 }
 
 /// A named credential.

@@ -84,6 +84,7 @@ const TABLE: &[(&str, &str, u32)] = &[
     ("enrol-gateway-key", "SR_ENROL_GATEWAY_KEY", 0x9028),
     ("renew-login", "SR_RENEW_LOGIN", 0x9029),
     ("assume-kms-role", "SR_ASSUME_KMS_ROLE", 0x902a),
+    ("reset-gateway-user", "SR_RESET_GATEWAY_USER", 0x902b),
     ("begin-leave", "SR_BEGIN_LEAVE", 0x9015),
     ("cancel-leave", "SR_CANCEL_LEAVE", 0x9016),
     ("release-member", "SR_RELEASE_MEMBER", 0x9017),

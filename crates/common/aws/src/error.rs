@@ -7,6 +7,8 @@ pub struct ApiError {
     pub code: ErrorCode,
     /// The cause, and the cure if there is one.
     pub message: String,
+    /// Whether the cause is an absent member, for which some services have a code of their own.
+    pub is_missing_member: bool,
 }
 
 /// The kinds of error. A service may have its own names for the first seven.
@@ -65,7 +67,7 @@ impl ErrorCode {
 impl ApiError {
     /// An error of any kind.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self { code, message: message.into(), is_missing_member: false }
     }
 
     /// The input breaks a rule.

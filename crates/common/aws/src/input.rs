@@ -293,7 +293,7 @@ fn text_of<'a>(item: &'a Document, name: &str) -> Result<&'a str> {
 
 /// The error for a required member that is absent.
 pub fn missing(name: &str) -> ApiError {
-    violation("Value null", name, "not be null")
+    ApiError { is_missing_member: true, ..violation("Value null", name, "not be null") }
 }
 
 /// The error for a member that does not match the model's pattern.

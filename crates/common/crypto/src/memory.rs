@@ -17,6 +17,15 @@ const SPARE_BYTES: u64 = 2 << 20;
 pub(crate) const LOCK_LIMIT_CURE: &str =
     "raise the limit with `ulimit -l`, or LimitMEMLOCK= for a service";
 
+/// For a process that holds secrets for a short time: it is never dumped, wipes what it frees, and is locked in memory if
+/// its limit allows.
+pub fn protect_process() -> io::Result<()> {
+    harden_process()?;
+    wipe_freed_blocks();
+    let _ = lock_all();
+    Ok(())
+}
+
 /// Keeps this process's memory out of core dumps, and other processes of the same user from
 /// reading or tracing it: the core limit is set to 0 and the process is marked non-dumpable.
 pub fn harden_process() -> io::Result<()> {

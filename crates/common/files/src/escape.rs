@@ -1,4 +1,4 @@
-//! Shows users' text in terminals, logs and spreadsheets without letting it move the cursor, break a line or reorder one.
+//! Shows users' text in terminals, commands, logs and spreadsheets without letting it move the cursor, break a line or reorder one.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -25,6 +25,17 @@ pub fn line(text: &str) -> Cow<'_, str> {
 #[must_use]
 pub fn lines(text: &str) -> Cow<'_, str> {
     escaped(text, |character| is_unprintable(character) && !matches!(character, '\n' | '\t'))
+}
+
+/// Quotes a word for a POSIX shell.
+#[must_use]
+pub fn shell_quote(word: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@%+=,".contains(c);
+    if !word.is_empty() && word.chars().all(plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
 }
 
 fn escaped(text: &str, is_escaped: impl Fn(char) -> bool) -> Cow<'_, str> {
@@ -60,5 +71,17 @@ mod tests {
         let text = format!("{value:#}");
         assert!(!lines(&text).chars().any(|it| is_unprintable(it) && it != '\n'));
         assert_eq!(serde_json::from_str::<serde_json::Value>(&lines(&text)).unwrap(), value);
+    }
+
+    #[test]
+    fn a_shell_reads_back_every_word() {
+        for word in ["", "plain/word-1.2", "two words", "it's", "$(reboot)", "`id`", "a;b\n\"c\\"] {
+            let output = std::process::Command::new("sh")
+                .arg("-c")
+                .arg(format!("printf %s {}", shell_quote(word)))
+                .output()
+                .unwrap();
+            assert_eq!(String::from_utf8(output.stdout).unwrap(), word);
+        }
     }
 }

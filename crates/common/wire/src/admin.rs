@@ -13,7 +13,11 @@ use crate::backup::{
 };
 use crate::message::ClusterCsr;
 pub use crate::overrides::{ConfirmClock, LockedAdmin, UnlockAdmin};
-use crate::ownership::{CatchUp, RecordCaller, ResetAdminPassword, SetOwnership};
+use crate::ownership::{
+    AccessList, CatchUp, ListAccess, RecordCaller, ResetAdminPassword, ResetGatewayUser,
+    SetOwnership,
+};
+use crate::refusal::RefusalKind;
 pub use crate::status::{HsmState, MemberStatus, StatusReply};
 use crate::supervision::{
     Activate, DueIssuers, FetchedIssuerKeys, IssuerSource, OpenGatewayPassword, OwnAuditLog,
@@ -28,7 +32,7 @@ pub struct AdminRequest {
     /// The operation.
     #[prost(
         oneof = "AdminOperation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 130, 131, 132, 133, 134, 170, 171, 172"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 130, 131, 132, 133, 134, 170, 171, 172"
     )]
     pub operation: Option<AdminOperation>,
 }
@@ -93,6 +97,12 @@ pub enum AdminOperation {
     /// To a server's HSM: set an admin's password.
     #[prost(message, tag = "38")]
     ResetAdminPassword(ResetAdminPassword),
+    /// To a server's HSM: create a gateway's user, or set its password.
+    #[prost(message, tag = "43")]
+    ResetGatewayUser(ResetGatewayUser),
+    /// To a server's HSM: list what gives access to the cluster beside its kit.
+    #[prost(message, tag = "44")]
+    ListAccess(ListAccess),
     /// Wait until the status is current.
     #[prost(message, tag = "39")]
     CatchUp(CatchUp),
@@ -489,6 +499,12 @@ pub struct AdminReply {
     /// Empty on success; otherwise what went wrong and what to do.
     #[prost(string, tag = "1")]
     pub error: String,
+    /// The code of `error`.
+    #[prost(enumeration = "RefusalKind", tag = "10")]
+    pub error_kind: i32,
+    /// Answer to [`ListAccess`].
+    #[prost(message, optional, tag = "44")]
+    pub access: Option<AccessList>,
     /// The HSM's state after the request.
     #[prost(message, optional, tag = "2")]
     pub status: Option<StatusReply>,

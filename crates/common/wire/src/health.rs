@@ -141,6 +141,14 @@ pub enum ProblemKind {
     KitRotationPending = 52,
     /// A server cannot fetch the keys of an issuer of tokens.
     IssuerKeys = 53,
+    /// An owner's command has begun and not ended.
+    CommandUnfinished = 54,
+    /// The kit has holders, but an earlier copy of it may open without them.
+    EarlierKit = 55,
+    /// Copies of disks, or other ways in, have outlived a rotation of the kit.
+    EarlierAccess = 56,
+    /// A member was away while all the others were replaced.
+    MemberListOutdated = 57,
 }
 
 impl Problem {
@@ -188,6 +196,8 @@ impl ProblemKind {
                 | Self::SingleHsm
                 | Self::CriticalZone
                 | Self::KmsEmulator
+                | Self::EarlierKit
+                | Self::EarlierAccess
         )
     }
 
@@ -253,6 +263,10 @@ impl ProblemKind {
             Self::BackupsMissing => "backups-missing",
             Self::ClusterDiverged => "cluster-diverged",
             Self::CriticalZone => "critical-zone",
+            Self::CommandUnfinished => "command-unfinished",
+            Self::EarlierKit => "earlier-kit",
+            Self::EarlierAccess => "earlier-access",
+            Self::MemberListOutdated => "member-list-outdated",
         }
     }
 }

@@ -14,6 +14,7 @@
 //! - [`greeting`]: the first message on port 2225.
 //! - [`joining`], [`leaving`]: the welcome and the removal of an HSM on port 2225.
 //! - [`health`], [`position`]: reported problems, and how far an HSM's disk has come.
+//! - [`refusal`]: the codes of refusals on ports 2224 and 2226.
 //! - [`recent_handles`]: the session objects that were destroyed last.
 //! - [`limits`]: the one table of limits.
 //! - [`wipe`]: wiping a message's content.
@@ -36,6 +37,7 @@ pub mod peer;
 pub mod position;
 pub mod read_buffer;
 pub mod recent_handles;
+pub mod refusal;
 mod release;
 pub mod spin;
 mod status;

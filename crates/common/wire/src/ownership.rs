@@ -1,9 +1,13 @@
 //! Who owns and operates a cluster of servers. The owner signs each change, and the replicated state keeps the result.
 
-use prost::Message;
+use prost::{Enumeration, Message};
+
+use crate::admin::MemberStatus;
 
 /// HPKE's info for [`ResetAdminPassword::sealed_password`].
 pub const RESET_PASSWORD_INFO: &[u8] = b"strongroom reset admin password 1";
+/// HPKE's info for [`ResetGatewayUser::sealed_password`].
+pub const RESET_GATEWAY_INFO: &[u8] = b"strongroom reset gateway user 1";
 
 /// The owner's settings. A cluster without any has the default.
 #[derive(Clone, PartialEq, Message)]
@@ -32,6 +36,81 @@ pub struct Ownership {
     /// Until that is finished: what clients of the former kit are shown.
     #[prost(message, optional, tag = "8")]
     pub former_identity: Option<FormerIdentity>,
+    /// From level 4 on: whether the kit has ever had other holders.
+    #[prost(enumeration = "KitOrigin", tag = "9")]
+    pub kit_origin: i32,
+    /// From level 4 on: the owner's commands that have begun and not ended.
+    #[prost(message, repeated, tag = "10")]
+    pub unfinished: Vec<UnfinishedCommand>,
+}
+
+/// How a kit's files came to their holders. A split revokes nothing, so only an original's holders are the only ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
+#[repr(i32)]
+pub enum KitOrigin {
+    /// Version 0.4.0 or an older one has written them, or has recorded their holders.
+    Unknown = 0,
+    /// The kit's keys were generated for these holders.
+    Original = 1,
+    /// `kit split` has made them from other files, which still work.
+    Split = 2,
+}
+
+/// What another directory needs in order to finish a command.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct UnfinishedCommand {
+    /// The command.
+    #[prost(enumeration = "CommandKind", tag = "1")]
+    pub kind: i32,
+    /// The command that finishes it, without `strongroom`, as in `replace hsm2 --force`.
+    #[prost(string, tag = "2")]
+    pub text: String,
+    /// The servers that it adds.
+    #[prost(message, repeated, tag = "3")]
+    pub joining: Vec<PlannedServer>,
+    /// The server that it removes.
+    #[prost(message, optional, tag = "4")]
+    pub leaving: Option<PlannedServer>,
+    /// Whether the cluster must get a new key when that one has left.
+    #[prost(bool, tag = "5")]
+    pub distrusted: bool,
+}
+
+/// The commands that keep a record while they run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
+#[repr(i32)]
+pub enum CommandKind {
+    /// `add`, `replace` or `leave`.
+    Members = 0,
+    /// `init`.
+    Init = 1,
+    /// `restore`.
+    Restore = 2,
+    /// `kit rotate --finish`.
+    FinishRotation = 3,
+}
+
+/// A server of an [`UnfinishedCommand`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct PlannedServer {
+    /// Its DNS name or IP address.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The id of its HSM; empty if that is not chosen yet.
+    #[prost(string, tag = "2")]
+    pub hsm_id: String,
+}
+
+impl UnfinishedCommand {
+    /// Whether it changes only the members, and these are as it wants them. What follows such a change, the cluster
+    /// reports by itself.
+    #[must_use]
+    pub fn is_complete(&self, members: &[MemberStatus]) -> bool {
+        let is_member = |server: &PlannedServer| members.iter().any(|it| it.name == server.name);
+        self.kind() == CommandKind::Members
+            && self.joining.iter().all(is_member)
+            && self.leaving.iter().all(|old| members.iter().all(|it| it.hsm_id != old.hsm_id))
+    }
 }
 
 /// One person's certificate for port 2226.
@@ -129,6 +208,73 @@ impl ResetAdminPassword {
         let head = format!("strongroom reset 1\ncluster {cluster_id}\nadmin {}\n", self.name);
         [head.as_bytes(), &self.sealed_password].concat()
     }
+}
+
+/// The owner creates a gateway's crypto user, or gives it a password, unlocks it and ends its logins by password.
+#[derive(Clone, PartialEq, Message)]
+pub struct ResetGatewayUser {
+    /// `kms_gateway` or `kmip_gateway`.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Sealed to the HSM that gets the request.
+    #[prost(bytes = "vec", tag = "2")]
+    pub sealed_password: Vec<u8>,
+    /// Of the statement, by customerCA's key.
+    #[prost(bytes = "vec", tag = "3")]
+    pub signature: Vec<u8>,
+    /// The user's [`GatewayUser::epoch`], or 0 if there is no such user. It rises, so a signature works once.
+    #[prost(uint64, tag = "4")]
+    pub epoch: u64,
+}
+
+impl ResetGatewayUser {
+    /// The bytes that the owner signs.
+    #[must_use]
+    pub fn statement(&self, cluster_id: &str) -> Vec<u8> {
+        let Self { name, epoch, .. } = self;
+        let head = format!(
+            "strongroom gateway user 1\ncluster {cluster_id}\nuser {name}\nepoch {epoch}\n"
+        );
+        [head.as_bytes(), &self.sealed_password].concat()
+    }
+}
+
+/// The state of a gateway's crypto user.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct GatewayUser {
+    /// `kms_gateway` or `kmip_gateway`.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Rises with each change of its password.
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    /// Whether logins that were made with an earlier password may go on.
+    #[prost(bool, tag = "3")]
+    pub has_old_logins: bool,
+}
+
+/// Asks for the [`AccessList`].
+#[derive(Clone, PartialEq, Message)]
+pub struct ListAccess {}
+
+/// What gives access to a cluster or its backups, and stays when the kit is replaced. Each entry is for people.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AccessList {
+    /// The security domain, if there is one.
+    #[prost(string, repeated, tag = "1")]
+    pub security_domains: Vec<String>,
+    /// The keys that can sign a recovery.
+    #[prost(string, repeated, tag = "2")]
+    pub recovery_keys: Vec<String>,
+    /// The admins.
+    #[prost(string, repeated, tag = "3")]
+    pub admins: Vec<String>,
+    /// The issuers of tokens.
+    #[prost(string, repeated, tag = "4")]
+    pub issuers: Vec<String>,
+    /// The subjects and keys that log in, without the keys of the servers' gateways.
+    #[prost(string, repeated, tag = "5")]
+    pub bindings: Vec<String>,
 }
 
 /// Succeeds once the HSM has applied all that the cluster has committed.

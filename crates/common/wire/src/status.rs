@@ -6,7 +6,7 @@ use crate::backup::{BackupPosition, BackupReport, LineageHistory};
 use crate::health::{Problem, ProblemKind};
 use crate::message::{JoinRequestInfo, MemberRole, SetJoinPolicy};
 use crate::overrides::LockedAdmin;
-use crate::ownership::Ownership;
+use crate::ownership::{GatewayUser, Ownership};
 use crate::position::DiskPosition;
 use crate::supervision::GatewayStatus;
 
@@ -188,6 +188,9 @@ pub struct StatusReply {
     /// The owner's settings, if there are any.
     #[prost(message, optional, tag = "206")]
     pub ownership: Option<Ownership>,
+    /// The crypto users of gateways. Versions up to 0.4.0 leave it empty.
+    #[prost(message, repeated, tag = "207")]
+    pub gateway_users: Vec<GatewayUser>,
 }
 
 impl StatusReply {
@@ -212,6 +215,20 @@ pub enum HsmState {
     CutOff = 3,
     /// It is no longer a member, or its secrets are destroyed: it serves nobody ever again.
     Retired = 4,
+}
+
+impl HsmState {
+    /// Completes "the HSM is …".
+    #[must_use]
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Serving => "serving",
+            Self::Waiting => "waiting to join a cluster",
+            Self::CatchingUp => "catching up",
+            Self::CutOff => "cut off from the majority",
+            Self::Retired => "no longer a member of the cluster",
+        }
+    }
 }
 
 /// One member as another one knows it.

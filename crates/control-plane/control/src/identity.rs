@@ -11,11 +11,11 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
+use strongroom_kit::csr::ClusterRequest;
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
 use crate::error::Error;
-use strongroom_provisioner::certificates::csr::ClusterRequest;
 
 const FIRST_YEAR: i32 = 2020;
 const LAST_YEAR: i32 = 2049;

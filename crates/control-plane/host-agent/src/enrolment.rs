@@ -3,10 +3,11 @@
 use std::io;
 use std::path::Path;
 
-use strongroom_provisioner::directory::{HsmDescription, Region, markers};
-use strongroom_provisioner::driver::agent_protocol::{
+use strongroom_description::HsmDescription;
+use strongroom_protocols::agent::{
     AgentRequest, BackupKeyFiles, EnrolmentSecret, HostBackupKey, HostCapacity,
 };
+use strongroom_provisioner::directory::{Region, markers};
 use strongroom_provisioner::driver::host_backup_key::{self, RegionBackupKey};
 use strongroom_provisioner::driver::{EnrolledHost, HostRegistry};
 use strongroom_provisioner::{Error, Progress, Result, bail};

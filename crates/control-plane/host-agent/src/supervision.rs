@@ -13,15 +13,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_hsm::{EXIT_SECRET_REFUSED, LogDestination};
+use strongroom_protocols::agent::HostBackupKey;
 use strongroom_provisioner::directory::{
-    ClusterDescription, HostDir, HsmDescription, create_private_dir, markers, read_json, write_json,
+    HostDir, create_private_dir, markers, read_json, write_json,
 };
-use strongroom_provisioner::driver::agent_protocol::HostBackupKey;
 use strongroom_provisioner::driver::{Backoff, Process, Supervisor, host_backup_key};
-use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_seal::write_atomically;
+use strongroom_seal_providers::SealSetting;
 
 use crate::server::AgentSettings;
 

@@ -9,9 +9,9 @@ use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use strongroom_files::hex;
 use strongroom_pki::calendar::now;
+use strongroom_protocols::agent::EnrolmentSecret;
 use strongroom_provisioner::certificates::pinned_tls;
 use strongroom_provisioner::directory::{KeyFiles, read_json, write_json};
-use strongroom_provisioner::driver::agent_protocol::EnrolmentSecret;
 use strongroom_provisioner::{Error, Result, bail, certificates, usage};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 

@@ -16,11 +16,10 @@ use std::time::Duration;
 
 use serde_json::json;
 use strongroom_control::RegionAccess;
+use strongroom_description::ClusterDescription;
 use strongroom_hsm::{LogDestination, start_detached};
 use strongroom_provisioner::directory::addresses::{ZONES, hsm_location};
-use strongroom_provisioner::directory::{
-    ClusterDescription, ClusterDir, Region, clusters, create_private_dir,
-};
+use strongroom_provisioner::directory::{ClusterDir, Region, clusters, create_private_dir};
 use strongroom_provisioner::driver::{DeploymentMode, Process};
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;

@@ -1,6 +1,7 @@
 //! `strongroom down`: stops a region's control plane and the HSMs of all its clusters, and returns when they are gone.
 
-use strongroom_provisioner::directory::{GatewayKind, Region, clusters, copies};
+use strongroom_description::GatewayKind;
+use strongroom_provisioner::directory::{Region, clusters, copies};
 use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Progress, Result, driver};
 

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
-use strongroom_provisioner::directory::{HsmDescription, Region};
+use strongroom_description::HsmDescription;
+use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Error, Progress, Result, driver};
 

@@ -4,9 +4,10 @@
 use std::path::PathBuf;
 
 use strongroom_control::{RegionAccess, is_account, is_region};
+use strongroom_description::ClusterDescription;
 use strongroom_files::text;
 use strongroom_kms::Seed;
-use strongroom_provisioner::directory::{ClusterDescription, Region, read_file};
+use strongroom_provisioner::directory::{Region, read_file};
 use strongroom_provisioner::{Error, Progress, Result, bail};
 
 use crate::control::{ACCOUNT, REGION};

@@ -2,11 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use strongroom_description::{ClusterDescription, HsmDescription, PendingRemoval};
 use strongroom_hsm::new_hsm_id;
+use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::directory::addresses::{HsmLocation, hsm_location};
-use strongroom_provisioner::directory::{
-    ClusterDescription, HsmDescription, PendingRemoval, Region,
-};
 use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 

@@ -41,7 +41,7 @@ pub fn run(
         _ if cluster.deployment() == DeploymentMode::ControlPlane => {
             through_api(&cluster, hsm_id, removal, progress)
         }
-        RemovalKind::Leave => remove::leave(&cluster, hsm_id, force, None, progress),
+        RemovalKind::Leave => remove::leave(&cluster, hsm_id, force, progress),
         RemovalKind::Replace => remove::replace(&cluster, hsm_id, force, progress),
     }
 }

@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use strongroom_provisioner::directory::{ClusterDir, GatewayKind};
+use strongroom_description::GatewayKind;
+use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::driver::Process;
 use strongroom_provisioner::service_health::http_get;
 

@@ -7,15 +7,16 @@
 use std::fs::{File, TryLockError};
 use std::path::PathBuf;
 
+use strongroom_description::ClusterDescription;
 use strongroom_hsm::{mode_name, new_hsm_id};
 use strongroom_provisioner::directory::{
-    ClusterDescription, ClusterDir, Region, copies, create_private_dir, markers, relocation,
+    ClusterDir, Region, copies, create_private_dir, markers, relocation,
 };
 use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::reconcile::{Reconciler, users};
-use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
+use strongroom_seal_providers::SealSetting;
 
 use crate::control::PublishedServices;
 use crate::identity::{RegionIdentity, SeedFile};

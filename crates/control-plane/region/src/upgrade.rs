@@ -1,6 +1,7 @@
 //! `strongroom upgrade`: restarts a region's services and HSMs with the installed program.
 
-use strongroom_provisioner::directory::{ClusterDir, GatewayKind, Region};
+use strongroom_description::GatewayKind;
+use strongroom_provisioner::directory::{ClusterDir, Region};
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::operations::upgrade::{raise_level, rolling_restart};
 use strongroom_provisioner::{Error, Progress, Result, driver};

@@ -73,7 +73,9 @@ fn made(command: &Command) -> (Vec<u64>, bool) {
 /// The role of the user that a command is about; 0 if it is about none.
 fn target_role(state: &State, command: &Command) -> u32 {
     let role = match command {
-        Command::Approved { command, .. } => return target_role(state, command),
+        Command::Approved { command, .. } | Command::OwnerSigned { command, .. } => {
+            return target_role(state, command);
+        }
         Command::CreateUser { role, .. }
         | Command::DeleteUser { role, .. }
         | Command::ChangeSigner { role, .. }
@@ -90,6 +92,7 @@ fn target_role(state: &State, command: &Command) -> u32 {
         | Command::ConfirmCharge { user, .. }
         | Command::RefundLogin { user, .. } => state.user(*user).map(|user| user.role),
         Command::ActivateCluster { .. } => Some(Role::UnactivatedAdmin),
+        Command::ResetGatewayUser { .. } => Some(Role::CryptoUser),
         _ => None,
     };
     role.map_or(0, |role| role as u32)
@@ -196,7 +199,7 @@ fn name(command: &Command) -> &'static str {
         Command::SetAuditPolicy { .. } => "set-audit-policy",
         Command::SetSecurityDomain { .. } => "set-security-domain",
         // Logged under the approved command's name.
-        Command::Approved { command, .. } => name(command),
+        Command::Approved { command, .. } | Command::OwnerSigned { command, .. } => name(command),
         Command::UseKey { .. } => "use-key",
         Command::GenerateToken { .. } => "generate-token",
         Command::DeleteTokens { .. } => "delete-tokens",
@@ -222,6 +225,7 @@ fn name(command: &Command) -> &'static str {
         Command::UnlockAdmin { .. } => "unlock-admin",
         Command::SetOwnership { .. } => "set-ownership",
         Command::ResetAdminPassword { .. } => "reset-admin-password",
+        Command::ResetGatewayUser { .. } => "reset-gateway-user",
     }
 }
 
@@ -240,6 +244,7 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::RotatePassword { name, .. }
         | Command::ChangeSigner { name, .. }
         | Command::InsertUser { name, .. }
+        | Command::ResetGatewayUser { name, .. }
         | Command::ChargeLogin { name, .. } => (Vec::new(), cut(name)),
         Command::OpenLogin { user, .. }
         | Command::AdoptLogin { user, .. }
@@ -259,7 +264,9 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::UseKey { handle, .. } => (vec![handle.0], String::new()),
         Command::ShareObject { handle, name, .. } => (vec![handle.0], cut(name)),
         Command::GenerateToken { key, .. } if key.0 != 0 => (vec![key.0], String::new()),
-        Command::Approved { command, .. } => targets(state, command),
+        Command::Approved { command, .. } | Command::OwnerSigned { command, .. } => {
+            targets(state, command)
+        }
         Command::CreateCluster { .. }
         | Command::InitialiseCluster { .. }
         | Command::InitToken { .. }
@@ -319,6 +326,7 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
 fn target_hsms(state: &State, command: &Command) -> Vec<String> {
     let named = |node: &NodeId| state.member(*node).map(|member| member.hsm_id.clone());
     match command {
+        Command::OwnerSigned { command, .. } => target_hsms(state, command),
         Command::AddMember { member, .. } | Command::RequestJoin { member } => {
             vec![member.hsm_id.chars().take(HSM_ID_CHARS_MAX).collect()]
         }

@@ -221,6 +221,9 @@ impl StateMachine {
 
 /// Whether the command adds, removes or changes members.
 fn is_topology(command: &Command) -> bool {
+    if let Command::OwnerSigned { command, .. } = command {
+        return is_topology(command);
+    }
     matches!(
         command,
         Command::AddMember { .. }

@@ -23,7 +23,9 @@ pub(crate) fn name(change: &TrustChange) -> &'static str {
 /// Adds the user, issuer and subject to the record of a command that has them. Call it before the command is applied.
 pub(crate) fn complete(record: &mut ChangeRecord, state: &State, command: &Command) -> Option<()> {
     match command {
-        Command::Approved { command, .. } => complete(record, state, command),
+        Command::Approved { command, .. } | Command::OwnerSigned { command, .. } => {
+            complete(record, state, command)
+        }
         Command::OpenWorkloadLogin { verified, .. } => {
             add_binding(record, state, state.binding(verified.binding)?)
         }

@@ -8,15 +8,11 @@ use std::sync::Arc;
 use cryptoki_sys::*;
 use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_vault::limits::TRANSACTION_RECORDS_MAX;
-use strongroom_vault::quorum::Approval;
 use strongroom_vault::trust::TrustChange;
 use strongroom_vault::{
     Actor, Command, Entry, LogIndex, Personality, Principal, ReplicationError, Role, State,
 };
-use strongroom_wire::message::{
-    KeyAccess, LoginRenewal, Operation, Outcome, Pace, RecordVersion, Reply, Request, Retry,
-    SessionObject,
-};
+use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
 
 use crate::audit::uses::{KeyOperation, KeyUse, UseBuffer};
 use crate::auth::ticket::LoginClaim;
@@ -24,6 +20,7 @@ use crate::cluster::governance::UNKNOWN_TOPOLOGY;
 use crate::engine::Engine;
 use crate::error::{Error, bail};
 use crate::masking::cache::AuthorizationCache;
+use crate::request::{RequestHeader, RequestState};
 use crate::sessions::clients::{ClientContext, LoginContext};
 use crate::workload::login::LoginAgeLimit;
 use strongroom_wire::limits::DEFERRED_DESTRUCTIONS_MAX;
@@ -41,24 +38,6 @@ pub struct Channel {
     pub anchor: Option<u32>,
 }
 
-/// A request's header fields.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct RequestHeader {
-    pub(crate) sequence: u64,
-    pub(crate) lowest_unanswered: u64,
-    pub(crate) session: u64,
-    /// The newest state that the client has seen.
-    pub(crate) seen: LogIndex,
-    /// Other requests wait behind it.
-    pub(crate) batched: bool,
-    /// It has turned out to be a short use of a key.
-    pub(crate) short: bool,
-    /// It got a key without its quorum because it looks like a retry, so it may only return the first result.
-    pub(crate) retry_only: bool,
-    /// Whether its login must be renewed.
-    pub(crate) renewal: LoginRenewal,
-}
-
 /// One client connection. Belongs to one thread.
 pub struct Connection {
     pub(crate) engine: Arc<Engine>,
@@ -72,30 +51,16 @@ pub struct Connection {
     pub(crate) login: Option<Arc<LoginContext>>,
     /// The ticket that the connection attached with.
     pub(crate) claim: Option<LoginClaim>,
-    /// The login that this request has opened, if it may be attached without a proof of its key.
-    pub(crate) opened_login: Option<LoginClaim>,
     /// For a login by token or key.
     pub(crate) age_limit: Option<LoginAgeLimit>,
     uses: Arc<UseBuffer>,
     pub(crate) authorizations: AuthorizationCache,
     /// The actor that `authorizations`'s authorisations are for.
     pub(crate) hot_actor: Actor,
-    /// The running request's header.
-    pub(crate) header: RequestHeader,
-    /// The newest state that the running request saw or made.
-    pub(crate) saw: LogIndex,
-    /// Session objects that the running request made or changed.
-    pub(crate) handed_out: Vec<SessionObject>,
-    /// Those of them that the client may destroy without asking.
-    pub(crate) destroyable: Vec<u64>,
+    /// The running request.
+    pub(crate) request: RequestState,
     /// The topology's version, and the index at which it was read.
     pub(crate) topology: (LogIndex, LogIndex),
-    /// The running request's approvals.
-    pub(crate) approvals: Vec<Approval>,
-    /// The access settings for the keys that the running request makes.
-    pub(crate) access: Option<KeyAccess>,
-    /// The records that allowed the running request.
-    pub(crate) conditions: Vec<RecordVersion>,
     /// The index at which the client's admission was last checked.
     pub(crate) admission_checked: Option<LogIndex>,
     pub(crate) turned_away: bool,
@@ -115,19 +80,12 @@ impl Connection {
             client: None,
             login: None,
             claim: None,
-            opened_login: None,
             age_limit: None,
             uses,
             authorizations: AuthorizationCache::default(),
             hot_actor: Actor::Anonymous,
-            header: RequestHeader::default(),
-            saw: LogIndex(0),
-            handed_out: Vec::new(),
-            destroyable: Vec::new(),
+            request: RequestState::default(),
             topology: UNKNOWN_TOPOLOGY,
-            approvals: Vec::new(),
-            access: None,
-            conditions: Vec::new(),
             admission_checked: None,
             turned_away: false,
             given_anew: None,
@@ -170,20 +128,16 @@ impl Connection {
         let seen = LogIndex(seen_index);
         let needs = needs_index.map_or(seen, |needs| LogIndex(needs).min(seen));
         let batched = pace == i32::from(Pace::Batched);
-        self.header = RequestHeader {
+        let header = RequestHeader {
             sequence,
             lowest_unanswered,
             session,
             seen,
             batched,
-            short: false,
-            retry_only: false,
-            renewal: LoginRenewal::NotDue,
+            ..RequestHeader::default()
         };
-        self.saw = LogIndex(0);
-        self.conditions = conditions;
-        self.opened_login = None;
-        let taken = self.take_approvals(approvals, access);
+        self.request = RequestState { header, access, conditions, ..RequestState::default() };
+        let taken = self.take_approvals(approvals);
         let mut result = match operation {
             Some(operation) => taken.and_then(|()| self.run(api_level, needs, operation)),
             None => Err(Error::arguments("this HSM does not know the operation: upgrade it")),
@@ -194,14 +148,14 @@ impl Connection {
 
     /// The reply to the running request.
     pub(crate) fn reply(&mut self, result: Result<Option<Outcome>, Error>) -> Reply {
-        let RequestHeader { sequence, seen, .. } = self.header;
+        let RequestHeader { sequence, seen, .. } = self.request.header;
         // The state behind the answer must be on disk first, or a crash could take it back.
-        let result = self.engine.wait(self.saw).and(result);
+        let result = self.engine.wait(self.request.saw).and(result);
         if let Ok(outcome) = &result {
             self.hand_out_anew(outcome.as_ref());
         }
-        let log_index = self.saw.max(seen).min(self.durable()).0;
-        let mut session_objects = std::mem::take(&mut self.handed_out);
+        let log_index = self.request.saw.max(seen).min(self.durable()).0;
+        let mut session_objects = std::mem::take(&mut self.request.handed_out);
         let mut retry = Retry::Never;
         let (status, message, outcome) = match result {
             Ok(outcome) => (CKR_OK, String::new(), outcome),
@@ -223,9 +177,9 @@ impl Connection {
             retry: retry.into(),
             topology: self.topology_version(),
             session_objects,
-            destroyable: std::mem::take(&mut self.destroyable),
-            short: self.header.short,
-            renewal: self.header.renewal.into(),
+            destroyable: std::mem::take(&mut self.request.destroyable),
+            short: self.request.header.short,
+            renewal: self.request.header.renewal.into(),
             attached: false,
         }
     }
@@ -243,8 +197,8 @@ impl Connection {
         if self.engine.is_draining() {
             return Err(ReplicationError::Stopping.into());
         }
-        if self.header.seen > self.durable() && self.attached() {
-            self.engine.seen_by_client(self.header.seen);
+        if self.request.header.seen > self.durable() && self.attached() {
+            self.engine.seen_by_client(self.request.header.seen);
         }
         if needs > self.durable() || operation.short_mechanism().is_none() {
             self.leave_batch()?;
@@ -300,11 +254,11 @@ impl Connection {
                 "an auditor may only read audit logs and change its own password"
             );
         }
-        if self.conditions.len() > TRANSACTION_RECORDS_MAX {
+        if self.request.conditions.len() > TRANSACTION_RECORDS_MAX {
             bail!("a request may have at most 16 conditions");
         }
         // The vault checks a write's conditions, when it applies the write.
-        if !self.conditions.is_empty() && !matches!(operation, Operation::WriteRecords(_)) {
+        if !self.request.conditions.is_empty() && !matches!(operation, Operation::WriteRecords(_)) {
             self.check_conditions()?;
         }
         match operation {
@@ -423,7 +377,7 @@ impl Connection {
     /// # Errors
     /// [`Error::NotShort`] if other requests wait behind this one.
     pub(crate) fn leave_batch(&self) -> Result<(), Error> {
-        if self.header.batched { Err(Error::NotShort) } else { Ok(()) }
+        if self.request.header.batched { Err(Error::NotShort) } else { Ok(()) }
     }
 
     /// The token's personality.
@@ -457,7 +411,7 @@ impl Connection {
             let state = self.engine.replicator.state().read();
             (look(&state), state.applied())
         };
-        self.saw = self.saw.max(applied);
+        self.request.saw = self.request.saw.max(applied);
         seen
     }
 
@@ -488,7 +442,7 @@ impl Connection {
         actor: Actor,
         command: Command,
     ) -> Result<strongroom_vault::Outcome, Error> {
-        let RequestHeader { sequence, lowest_unanswered, .. } = self.header;
+        let RequestHeader { sequence, lowest_unanswered, .. } = self.request.header;
         let command = self.under_approval(command);
         self.propose(actor, sequence, lowest_unanswered, command)
     }
@@ -524,13 +478,13 @@ impl Connection {
             command,
         };
         let (index, outcome) = self.engine.propose(entry)?;
-        self.saw = self.saw.max(index);
+        self.request.saw = self.request.saw.max(index);
         Ok(outcome)
     }
 
     /// The earlier outcome, if the running request is a retry.
     pub(crate) fn remembered(&mut self) -> Result<Option<strongroom_vault::Outcome>, Error> {
-        let sequence = self.header.sequence;
+        let sequence = self.request.header.sequence;
         if sequence == 0 {
             return Ok(None);
         }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use cryptoki_sys::CKR_ACTION_PROHIBITED;
-use strongroom_vault::{Action, Command, Personality, Principal};
+use strongroom_vault::{PasswordVerifier, Personality, Refusal};
 use strongroom_wire::message::{AuditStatus, Operation, Outcome, Reply, Request};
 
 use crate::auth::password;
@@ -16,37 +16,16 @@ use crate::error::{Error, bail};
 pub(crate) const SUPERVISOR_NAME: &str = "strongroom server";
 
 impl Engine {
-    /// Sets the first admin's password, as a client's `ActivateCluster` does.
+    /// Hashes a password that the owner has chosen for a user. It may wait for its turn behind logins.
     ///
     /// # Errors
-    /// A message for the owner: the password breaks the rules, the cluster is not initialised or is active already,
-    /// or the change was not committed.
-    pub fn activate_for_supervisor(&self, password: &[u8]) -> Result<(), String> {
-        self.activate(password).map_err(|error| error.to_string())
-    }
-
-    /// Sets an admin's password. The caller has checked the owner's signature.
-    ///
-    /// # Errors
-    /// The reason for the refusal.
-    pub fn reset_admin_for_supervisor(
-        &self,
-        user: strongroom_vault::UserId,
-        password: &[u8],
-    ) -> Result<(), String> {
-        let reset = || -> Result<(), Error> {
+    /// The password breaks the rules, or too many hashes are waiting.
+    pub fn verifier_for_supervisor(&self, password: &[u8]) -> Result<PasswordVerifier, Refusal> {
+        let hash = || -> Result<_, Error> {
             password::check_rules(Personality::CloudHsm, password)?;
-            let verifier = self.passwords.permit()?.verifier(password)?;
-            self.propose_own(Command::ResetAdminPassword { user, verifier }).map(drop)
+            self.passwords.permit()?.verifier(password)
         };
-        reset().map_err(|error| error.to_string())
-    }
-
-    fn activate(&self, password: &[u8]) -> Result<(), Error> {
-        self.replicator.state().read().authorise(&Principal::System, &Action::Activate)?;
-        password::check_rules(Personality::CloudHsm, password)?;
-        let verifier = self.passwords.permit()?.verifier(password)?;
-        self.propose_own(Command::ActivateCluster { verifier }).map(drop)
+        hash().map_err(|error| Refusal::new(error.ckr(), error.to_string()))
     }
 
     /// Answers `AuditStatus`, `ReadAudit` and `PruneAudit` on this HSM's own log, and refuses all other operations. It
@@ -59,7 +38,7 @@ impl Engine {
         let mut connection =
             self.connect(Channel { binding: [0; 32], local: false, peer, anchor: None });
         connection.is_supervisor = true;
-        connection.header.sequence = request.sequence;
+        connection.request.header.sequence = request.sequence;
         let result = connection.run_for_supervisor(request.operation);
         connection.reply(result)
     }

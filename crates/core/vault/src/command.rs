@@ -524,6 +524,22 @@ pub enum Command {
         /// Of the new password.
         verifier: PasswordVerifier,
     },
+    /// Creates a gateway's user, or sets its password; the proposer has checked the owner's signature (`System`).
+    ResetGatewayUser {
+        /// One of [`crate::trust::GATEWAY_USERS`].
+        name: String,
+        /// The user's epoch, which the owner signed; 0 if there is no such user.
+        epoch: u64,
+        /// Of the new password.
+        verifier: PasswordVerifier,
+    },
+    /// A command that the owner has signed. It is refused if the cluster has got another kit since the proposer's check.
+    OwnerSigned {
+        /// The SHA-256 of the customerCA that the proposer has checked the signature against.
+        owner: crate::OwnerId,
+        /// The command.
+        command: Box<Command>,
+    },
     /// Changes the issuers or bindings.
     ChangeTrust {
         /// The change.
@@ -553,7 +569,9 @@ impl Command {
     #[must_use]
     pub fn depends_on_lost_entries(&self) -> bool {
         match self {
-            Self::Approved { command, .. } => command.depends_on_lost_entries(),
+            Self::Approved { command, .. } | Self::OwnerSigned { command, .. } => {
+                command.depends_on_lost_entries()
+            }
             command => matches!(
                 command,
                 Self::CreateObjects { .. }

@@ -30,7 +30,9 @@ impl Command {
     /// Whether its success calls for a new backup. Logins, uses of keys and the passing of time don't.
     pub(crate) fn needs_backup(&self) -> bool {
         match self {
-            Self::Approved { command, .. } => command.needs_backup(),
+            Self::Approved { command, .. } | Self::OwnerSigned { command, .. } => {
+                command.needs_backup()
+            }
             Self::WriteRecords { transaction } => {
                 !transaction.deletes.is_empty()
                     || transaction.puts.iter().any(|put| {
@@ -80,6 +82,7 @@ impl Command {
             | Self::UnlockAdmin { .. }
             | Self::SetOwnership { .. }
             | Self::ResetAdminPassword { .. }
+            | Self::ResetGatewayUser { .. }
             | Self::CreateCluster { .. }
             | Self::InitialiseCluster { .. }
             | Self::ActivateCluster { .. }

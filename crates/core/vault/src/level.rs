@@ -16,7 +16,8 @@ use crate::{Member, Refusal, State};
 /// | 1 | the token keeps its serial number when its first HSM is gone; the audit policy needs the cluster's quorum; users' records |
 /// | 2 | running time, and corrections of the clock; a recovery skips handles and restarts waiting periods; the owner unlocks an admin; a record disables its keys; reworded refusals; members' names; rotation of passwords; auditors; long generic secrets and X25519 keys of type CKK_EC_EDWARDS in personality `token`; open charges of logins; Brainpool and BIP-32 keys, CKA_DERIVE_TEMPLATE; records' keys that take a caller's IV |
 /// | 3 | the cluster releases a member before it is removed; a restore begins a lineage; a recovery records where it branched off; the index of the last change; the owner's settings, a new customerCA, and the reset of an admin's password; an admin's replication needs the `user` quorum; a permanent policy keeps its use count; logins by token or key |
-pub const LEVEL: u32 = 3;
+/// | 4 | `apply` checks that the kit which has signed a command is still the owner's; the owner resets a gateway's user; records of the owner's unfinished commands and of the kit's origin |
+pub const LEVEL: u32 = 4;
 
 /// The first level at which the state holds the token's serial number.
 const HOLDS_SERIAL_NUMBER: u32 = 1;
@@ -64,6 +65,15 @@ pub const HAS_WORKLOAD_LOGINS: u32 = 3;
 pub(crate) const RECORDS_FENCE_ENDS: u32 = 3;
 /// The first level at which [`State::last_change`] is stored.
 pub(crate) const STORES_LAST_CHANGE: u32 = 3;
+
+/// The first level with [`crate::Command::OwnerSigned`].
+pub const RECHECKS_OWNER: u32 = 4;
+
+/// The first level with [`crate::Command::ResetGatewayUser`].
+pub const OWNER_RESETS_GATEWAY_USERS: u32 = 4;
+
+/// The first level at which the owner's settings have unfinished commands and the kit's origin.
+pub const RECORDS_OWNER_COMMANDS: u32 = 4;
 
 impl State {
     /// The log's level. It never falls.

@@ -56,6 +56,7 @@ pub mod user_records;
 pub mod wait;
 
 pub use access::KeyPermissions;
+pub use apply::OwnerId;
 pub use audit::{AuditHead, AuditPolicy};
 pub use authorise::{Action, Principal};
 pub use command::{Actor, Command, Entry, NewObject, Outcome, StateChange};

@@ -6,12 +6,12 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use strongroom_kit::RecoveryKit;
 use strongroom_pki::calendar;
+use strongroom_protocols::server::{ServerReply, ServerRequest, StoredBackup};
 use strongroom_provisioner::backup_files::BackupName;
 use strongroom_provisioner::directory::OwnerDir;
-use strongroom_provisioner::driver::server_protocol::{ServerReply, ServerRequest, StoredBackup};
 use strongroom_provisioner::driver::{ServerClient, ServerConnection};
-use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::{Error, Result, bail, usage};
 
 /// One backup, and the servers that have it at their destination.

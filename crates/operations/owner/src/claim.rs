@@ -1,25 +1,18 @@
 //! Takes an unclaimed server. The proof goes both ways, because a false server would be given all keys.
 
-use std::net::IpAddr;
-
-use strongroom_hsm::new_hsm_id;
+use strongroom_description::{ClusterDescription, ServerLocation};
 use strongroom_pki::Certificate;
-use strongroom_provisioner::directory::{
-    ClusterDescription, HsmDescription, OwnerDir, ServerDescription, ServerLocation,
-};
-use strongroom_provisioner::driver::server_protocol::{
-    ClaimToken, ServerClaim, ServerRequest, server_fingerprint,
-};
+use strongroom_protocols::server::{ClaimToken, ServerClaim, ServerRequest, server_fingerprint};
+use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::{ServerConnection, ServerIdentity};
 use strongroom_provisioner::{Error, Progress, Result, bail};
-use strongroom_wire::limits::MEMBERS_MAX;
+use strongroom_wire::refusal::RefusalKind;
 
 use crate::{OwnerPrompts, OwnerSession};
 
 /// An unclaimed server that has proved its token. Nothing has changed on it yet.
 pub(crate) struct VerifiedServer {
-    location: ServerLocation,
-    address: IpAddr,
+    pub(crate) location: ServerLocation,
     certificate: Certificate,
     token: ClaimToken,
 }
@@ -39,16 +32,16 @@ impl VerifiedServer {
                 connection = open_unclaimed(owner_dir, location)?;
             }
             if connection.exchange_proofs(&token)? {
-                let ServerConnection { address, certificate, .. } = connection;
+                let ServerConnection { certificate, .. } = connection;
                 if prompts.has_fingerprints() {
                     prompts.confirm_fingerprint(location, &server_fingerprint(&certificate))?;
                 }
-                return Ok(Self { location: location.clone(), address, certificate, token });
+                return Ok(Self { location: location.clone(), certificate, token });
             }
         }
         let problem = "it does not have this token. Either the token is wrong (the server's log names its file), or \
                        another machine answers under this name";
-        Err(Error::of_server(location, problem))
+        Err(Error::of_server(location, RefusalKind::CallerInvalid, problem))
     }
 
     /// Has the owner confirm the server, unless its token names it. Whoever took a lost server may have a shared token.
@@ -57,11 +50,6 @@ impl VerifiedServer {
             return Ok(());
         }
         prompts.confirm_fingerprint(&self.location, &server_fingerprint(&self.certificate))
-    }
-
-    /// A new HSM on it.
-    pub(crate) fn new_hsm(&self) -> Result<HsmDescription> {
-        Ok(describe(new_hsm_id()?, &self.location, self.address))
     }
 
     /// Makes it the server of an HSM, which the description must have on disk already.
@@ -90,6 +78,7 @@ impl VerifiedServer {
             customer_ca: kit.customer_ca().pem(),
             certificate: kit.sign_server(&self.certificate, hsm_id)?,
             backup_key: kit.backup_key().public_key().to_vec(),
+            founds: !cluster.hsm(hsm_id)?.joins,
         }))?;
         progress.step(format_args!("{location} claimed for {hsm_id}"));
         for problem in info.unwritable {
@@ -100,87 +89,6 @@ impl VerifiedServer {
         }
         Ok(())
     }
-}
-
-/// Verifies the servers of a new cluster, which must be different machines.
-pub(crate) fn verify_all(
-    owner_dir: &OwnerDir,
-    locations: &[ServerLocation],
-    prompts: &dyn OwnerPrompts,
-) -> Result<Vec<VerifiedServer>> {
-    check_locations(locations.iter())?;
-    let mut verified: Vec<VerifiedServer> = Vec::new();
-    for location in locations {
-        let server = VerifiedServer::verify(owner_dir, location, prompts)?;
-        if let Some(twin) = verified
-            .iter()
-            .find(|other| other.certificate.public_key == server.certificate.public_key)
-        {
-            bail!("{} and {location} are the same server, or copies of one --dir", twin.location);
-        }
-        verified.push(server);
-    }
-    Ok(verified)
-}
-
-/// Claims those servers of a new cluster that an interrupted command has not.
-pub(crate) fn claim_remaining(
-    session: &OwnerSession,
-    cluster: &ClusterDescription,
-    prompts: &dyn OwnerPrompts,
-    progress: &Progress,
-) -> Result {
-    let owner_dir = &session.dir;
-    for hsm in &cluster.hsms {
-        let Some(server) = hsm.server.as_ref().filter(|server| !server.has_joined) else {
-            continue;
-        };
-        if ServerConnection::open(owner_dir, &server.location)?.identity
-            == ServerIdentity::Unclaimed
-        {
-            VerifiedServer::verify(owner_dir, &server.location, prompts)?.claim(
-                session,
-                cluster,
-                &hsm.hsm_id,
-                progress,
-            )?;
-        }
-    }
-    Ok(())
-}
-
-/// Checks that these can be the servers of one cluster.
-pub(crate) fn check_locations<'a>(locations: impl Iterator<Item = &'a ServerLocation>) -> Result {
-    let locations: Vec<_> = locations.collect();
-    if locations.len() > MEMBERS_MAX {
-        bail!("a cluster has at most {MEMBERS_MAX} servers");
-    }
-    for (at, location) in locations.iter().enumerate() {
-        if locations[..at].iter().any(|other| other.name == location.name) {
-            bail!(
-                "{} is named twice: each server needs a name or address of its own",
-                location.name
-            );
-        }
-        if location.port_offset != locations[0].port_offset {
-            bail!(
-                "{} and {location} have different ports: all servers of a cluster need the same",
-                locations[0]
-            );
-        }
-    }
-    Ok(())
-}
-
-/// An HSM on a server.
-pub(crate) fn describe(
-    hsm_id: String,
-    location: &ServerLocation,
-    address: IpAddr,
-) -> HsmDescription {
-    let server =
-        Some(ServerDescription { location: location.clone(), has_joined: false, replaces: None });
-    HsmDescription { server, ..HsmDescription::new(hsm_id, address, location.port_offset, "") }
 }
 
 fn open_unclaimed(owner_dir: &OwnerDir, location: &ServerLocation) -> Result<ServerConnection> {

@@ -1,14 +1,15 @@
 //! `strongroom credential`: named certificates for port 2226. The cluster accepts only those that it lists.
 
+use strongroom_kit::callers::{Caller, CallerRole, SHARED, check_name};
+use strongroom_planner::Command;
 use strongroom_provisioner::admin::ownership_of;
 use strongroom_provisioner::certificates::parse_certificate;
 use strongroom_provisioner::directory::{OwnerDir, create_private_dir};
-use strongroom_provisioner::kit::callers::{Caller, CallerRole, SHARED, check_name};
 use strongroom_provisioner::reconcile::members::connect_to_leader;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_wire::ownership::Ownership;
 
-use crate::{OwnerPrompts, OwnerSession, directory, members};
+use crate::{CommandEnvironment, OwnerSession, directory};
 
 /// Makes `out` a directory for one person. With that person's existing directory, it renews the credential.
 pub fn add(
@@ -63,12 +64,8 @@ pub fn list(owner_dir: &OwnerDir) -> Result<Ownership> {
 }
 
 /// Revokes a named credential, or all shared certificates.
-pub fn revoke(
-    session: &OwnerSession,
-    name: &str,
-    prompts: &dyn OwnerPrompts,
-    progress: &Progress,
-) -> Result {
+pub fn revoke(session: &OwnerSession, name: &str, environment: CommandEnvironment<'_>) -> Result {
+    let progress = environment.progress;
     let mut is_known = name == SHARED;
     let unconfirmed =
         session.change_ownership(format!("revoke-credential {name}"), |ownership| {
@@ -87,7 +84,7 @@ pub fn revoke(
         })?;
     // Also for an unknown name, because an interrupted command may have revoked it.
     directory::write_certificates(session, false)?;
-    members::update_gateways(session, prompts, progress)?;
+    crate::run(&session.dir, Some(session), Command::UpdateGateways, environment)?;
     if !is_known {
         bail!(
             "the cluster has no credential named {name:?}, or no longer: see `strongroom credential list{}`",

@@ -1,10 +1,10 @@
 //! Enrols the keys with which the servers' gateways log in, so that nobody can lock the gateways out.
 
 use strongroom_client::{Call as _, Client};
-use strongroom_provisioner::directory::GatewayKind;
+use strongroom_description::GatewayKind;
+use strongroom_kit::RecoveryKit;
+use strongroom_protocols::server::{ServerReply, ServerRequest};
 use strongroom_provisioner::driver::ServerClient;
-use strongroom_provisioner::driver::server_protocol::{ServerReply, ServerRequest};
-use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Result, bail};
 use strongroom_vault::trust::key_fingerprint;
@@ -16,6 +16,7 @@ use crate::{OwnerSession, PROGRAM};
 pub(crate) struct KeyEnrolment<'a> {
     kit: &'a RecoveryKit,
     kind: GatewayKind,
+    generation: u64,
     client: Client,
 }
 
@@ -32,7 +33,11 @@ impl<'a> KeyEnrolment<'a> {
             Role::CryptoUser,
             kit.gateway_password(kind, generation).as_bytes(),
         )?;
-        Ok(Self { kit, kind, client })
+        Ok(Self { kit, kind, generation, client })
+    }
+
+    pub(crate) fn is_for(&self, kind: GatewayKind, generation: u64) -> bool {
+        (self.kind, self.generation) == (kind, generation)
     }
 
     /// Enrols a server's key. Returns false if it was enrolled already.

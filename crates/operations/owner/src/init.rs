@@ -1,7 +1,7 @@
 //! `strongroom init`: from started servers to a cluster that has signed.
 
 use std::net::{TcpStream, ToSocketAddrs as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -11,24 +11,24 @@ use strongroom_client::pkcs11::{
 };
 use strongroom_client::{Call as _, Client};
 use strongroom_crypto::{Curve, Hash};
+use strongroom_description::{ClusterDescription, GatewayKind, ServerLocation};
 use strongroom_hsm::new_hsm_id;
-use strongroom_provisioner::directory::{
-    ClusterDescription, GatewayDescription, GatewayKind, Login, OwnerDir, ServerLocation,
-};
-use strongroom_provisioner::driver::crashes::with_crashes;
-use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
+use strongroom_kit::{RecoveryKit, protect_memory};
+use strongroom_planner::{Command, Setup, SetupStep, is_unfounded};
+use strongroom_provisioner::directory::{Login, OwnerDir};
+use strongroom_provisioner::reconcile::client_config;
+use strongroom_provisioner::reconcile::members::connect_to_leader;
 use strongroom_provisioner::reconcile::users::{self, ADMIN, CRYPTO_USER};
-use strongroom_provisioner::reconcile::{client_config, servers};
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
 use strongroom_wire::PORT_SUPERVISOR;
-use strongroom_wire::message::{
-    Attribute, ClusterPhase, GenerateKeyPair, Mechanism, Role, Sign, Template,
-};
+use strongroom_wire::message::{Attribute, GenerateKeyPair, Mechanism, Role, Sign, Template};
 
+use crate::executor::{CommandExecutor, misplaced};
 use crate::gateways::KmsAccountSettings;
+use crate::restore::RestoreContext;
 use crate::{
-    OwnerPrompts, OwnerSecret, OwnerSession, PROGRAM, backups, claim, directory, gateways, members,
+    CommandEnvironment, OwnerPrompts, OwnerSecret, OwnerSession, PROGRAM, client_file, directory,
     options,
 };
 
@@ -59,78 +59,130 @@ pub struct InitSettings {
     pub kms_account: KmsAccountSettings,
 }
 
-/// Sets a cluster up, or finishes that. With a kit and no directory, it rebuilds the directory instead.
+/// Sets a cluster up, or finishes that. With a kit and no directory, it rebuilds the directory first.
 pub fn run(
     owner_dir: &OwnerDir,
     cluster: &NewClusterSettings,
     settings: &InitSettings,
-    prompts: &dyn OwnerPrompts,
-    progress: &Progress,
+    environment: CommandEnvironment<'_>,
 ) -> Result {
     protect_memory()?;
+    let CommandEnvironment { prompts, progress, .. } = environment;
+    let mut setup = cluster.to_setup();
     let earlier = directory::earlier_attempt(owner_dir, &cluster.kit_file, &cluster.servers)?;
-    let (session, mut description) = match &earlier {
-        None if cluster.kit_file.exists() => {
-            return rebuild(owner_dir, cluster, settings, prompts, progress);
-        }
-        None => begin(owner_dir, cluster, settings.fips == Some(true), prompts, progress)?,
+    let session = match &earlier {
         Some(found) => {
             options::check_mode(found, settings.fips)?;
-            resume(owner_dir, cluster, prompts, progress)?
+            resume(owner_dir, cluster, environment)?
+        }
+        None if cluster.kit_file.exists() => {
+            let session = directory::open_kit(owner_dir, &cluster.kit_file, prompts)?;
+            let state =
+                directory::observe(&session.dir, &ClusterDescription::default(), &cluster.servers)?;
+            let is_first_attempt = session.kit.predecessor().is_none()
+                && session.kit.first_servers() == cluster.server_names();
+            if !(is_first_attempt && is_unfounded(&state, &cluster.servers)) {
+                directory::rebuild(&session, &cluster.servers, progress)?;
+                options::check_mode(&session.dir.description()?, settings.fips)?;
+                setup.is_rebuilt = true;
+            }
+            session
+        }
+        None => {
+            setup.has_new_kit = true;
+            let kit = RecoveryKit::generate(&new_cluster_id()?, cluster.server_names(), None)?;
+            OwnerSession::new(owner_dir, kit.held_by(prompts.new_holders(&Default::default())?))?
         }
     };
-    let owner_dir = &session.dir;
-    members::reconcile(&session, &mut description, progress)?;
-    let mut finish = || {
-        create_users(owner_dir, &description, prompts, progress)?;
-        if earlier.is_some() {
-            options::check_passwords(owner_dir, prompts)?;
-        }
-        complete(
-            &session,
-            &mut description,
-            cluster,
-            Some(&settings.kms_account),
-            prompts,
-            progress,
-        )?;
-        options::check_kms_account(&session, &settings.kms_account)?;
-        sign_and_verify(owner_dir, prompts)
-    };
-    finish().map_err(|error| with_crashes(owner_dir, &description.hsms, error))?;
-    progress.step(format_args!("{CRYPTO_USER} has signed, and the signature is verified"));
-    Ok(())
+    let mut executor = CommandExecutor::new(&session.dir, Some(&session), environment);
+    executor.setup = Some(SetupContext {
+        description: ClusterDescription::new(session.kit.cluster_id(), settings.fips == Some(true)),
+        is_before_directory: earlier.is_none() && !setup.is_rebuilt,
+        new_kit: setup.has_new_kit.then_some(&cluster.kit_file),
+        kms_account: Some(&settings.kms_account),
+        restore: None,
+        environment,
+    });
+    executor.run(Command::Init(setup))
 }
 
-/// Rebuilds a lost directory. Without further options that needs no leader.
-fn rebuild(
+/// Opens the kit of an interrupted `init` or `restore`.
+pub(crate) fn resume(
     owner_dir: &OwnerDir,
     cluster: &NewClusterSettings,
-    settings: &InitSettings,
-    prompts: &dyn OwnerPrompts,
-    progress: &Progress,
-) -> Result {
-    let session = directory::open_kit(owner_dir, &cluster.kit_file, prompts)?;
-    let owner_dir = &session.dir;
-    directory::rebuild(&session, &cluster.servers, progress)?;
-    let mut description = owner_dir.description()?;
-    options::check_servers(owner_dir, &description, &cluster.servers)?;
-    options::check_mode(&description, settings.fips)?;
-    if cluster.pin {
-        servers::pin_cluster_key(owner_dir, &description)?;
+    environment: CommandEnvironment<'_>,
+) -> Result<OwnerSession> {
+    let session = directory::open_kit(owner_dir, &cluster.kit_file, environment.prompts)?;
+    directory::write_certificates(&session, false)?;
+    directory::refresh(&session.dir)?;
+    environment.progress.step(format_args!("continuing with {}", session.kit.cluster_id()));
+    Ok(session)
+}
+
+/// What the steps of `init` and `restore` need.
+pub(crate) struct SetupContext<'a> {
+    /// The cluster's id and mode, until the directory has a description.
+    pub description: ClusterDescription,
+    /// Whether this command is yet to create the directory.
+    pub is_before_directory: bool,
+    /// The file for a kit that this command has generated.
+    pub new_kit: Option<&'a Path>,
+    pub kms_account: Option<&'a KmsAccountSettings>,
+    pub restore: Option<RestoreContext<'a>>,
+    pub environment: CommandEnvironment<'a>,
+}
+
+impl SetupContext<'_> {
+    pub(crate) fn run(
+        &mut self,
+        step: &SetupStep,
+        session: &OwnerSession,
+        description: &ClusterDescription,
+    ) -> Result {
+        let (dir, CommandEnvironment { prompts, progress, records }) =
+            (&session.dir, self.environment);
+        let restore = self.restore.as_mut().ok_or_else(|| misplaced(step));
+        match step {
+            SetupStep::AskSecrets => {
+                prompts.new_passphrases()?;
+                [OwnerSecret::AdminPassword, OwnerSecret::UserPassword]
+                    .into_iter()
+                    .try_for_each(|it| prompts.secret(it, true).map(drop))
+            }
+            SetupStep::CreateDirectory(description) => {
+                directory::create(session, description, self.new_kit, prompts, progress)?;
+                self.is_before_directory = false;
+                Ok(())
+            }
+            SetupStep::Activate => {
+                let password = prompts.secret(OwnerSecret::AdminPassword, true)?;
+                connect_to_leader(dir, &description.hsms)?.0.activate(password.as_bytes())?;
+                progress.step(format_args!("cluster activated: `{ADMIN}` has a password"));
+                Ok(())
+            }
+            SetupStep::CreateCryptoUser => create_crypto_user(dir, prompts, progress),
+            SetupStep::CheckPasswords => options::check_passwords(dir, prompts),
+            SetupStep::PinKey => client_file::pin_cluster_key(dir, description),
+            SetupStep::CheckKmsAccount => self
+                .kms_account
+                .map_or(Ok(()), |it| options::check_kms_account(session, it, records)),
+            SetupStep::TestSignature => {
+                sign_and_verify(dir, prompts)?;
+                progress
+                    .step(format_args!("{CRYPTO_USER} has signed, and the signature is verified"));
+                Ok(())
+            }
+            SetupStep::CheckBackup => restore?.check_backup(session, description),
+            SetupStep::Restore(target) => restore?.transfer(session, description, &target.hsm_id),
+            SetupStep::CheckRepeatedRestore => restore?.check_repeated(description),
+            SetupStep::DescribeCopy => restore?.describe_copy(session),
+        }
     }
-    options::check_passwords(owner_dir, prompts)?;
-    if options::missing_gateway(&description, cluster).is_some() {
-        set_up_gateways(
-            &session,
-            &mut description,
-            cluster,
-            Some(&settings.kms_account),
-            prompts,
-            progress,
-        )?;
+
+    /// Whether the gateways' users have come from a backup, with passwords from a kit.
+    pub(crate) fn has_restored_gateways(&self) -> bool {
+        self.restore.as_ref().is_some_and(|it| it.had_kit)
     }
-    options::check_kms_account(&session, &settings.kms_account)
 }
 
 /// Whether [`mark_done`] was called. Repeating [`run`] later would need the kit, and try a password that may have changed.
@@ -163,132 +215,30 @@ pub fn mark_done(owner_dir: &OwnerDir) -> Result {
     Ok(write_atomically(&owner_dir.dir().join(DONE_FILE), b"")?)
 }
 
-/// Checks all servers and secrets before it writes or changes anything.
-fn begin(
-    owner_dir: &OwnerDir,
-    cluster: &NewClusterSettings,
-    fips: bool,
-    prompts: &dyn OwnerPrompts,
-    progress: &Progress,
-) -> Result<(OwnerSession, ClusterDescription)> {
-    let cluster_id = new_cluster_id()?;
-    let session = OwnerSession::new(
-        owner_dir,
-        RecoveryKit::generate(&cluster_id, cluster.server_names(), None)?
-            .held_by(prompts.new_holders(&Default::default())?),
-    )?;
-    let owner_dir = &session.dir;
-    let servers = claim::verify_all(owner_dir, &cluster.servers, prompts)?;
-    prompts.new_passphrases()?;
-    for secret in [OwnerSecret::AdminPassword, OwnerSecret::UserPassword] {
-        prompts.secret(secret, true)?;
-    }
-    progress.step(format_args!("all {} servers have proved their token", servers.len()));
-    let mut description = ClusterDescription::new(&cluster_id, fips);
-    description.hsms = servers.iter().map(claim::VerifiedServer::new_hsm).collect::<Result<_>>()?;
-    description.hsms.iter_mut().take(1).for_each(|founder| founder.joins = false);
-    directory::create(&session, &description, Some(&cluster.kit_file), prompts, progress)?;
-    for (server, hsm) in servers.iter().zip(&description.hsms) {
-        server.claim(&session, &description, &hsm.hsm_id, progress)?;
-    }
-    Ok((session, description))
-}
-
 pub(crate) fn new_cluster_id() -> Result<String> {
     Ok(new_hsm_id()?.replacen("hsm-", "cluster-", 1))
 }
 
-/// Goes on where an interrupted `init` or `restore` has stopped.
-pub(crate) fn resume(
-    owner_dir: &OwnerDir,
-    cluster: &NewClusterSettings,
-    prompts: &dyn OwnerPrompts,
-    progress: &Progress,
-) -> Result<(OwnerSession, ClusterDescription)> {
-    let session = directory::open_kit(owner_dir, &cluster.kit_file, prompts)?;
-    let owner_dir = &session.dir;
-    directory::write_certificates(&session, false)?;
-    directory::refresh(owner_dir)?;
-    let description = owner_dir.description()?;
-    progress.step(format_args!("continuing with {}", description.cluster_id));
-    claim::claim_remaining(&session, &description, prompts, progress)?;
-    Ok((session, description))
-}
-
-/// The last steps of `init` and `restore`: the pin, the gateways, and a first backup.
-pub(crate) fn complete(
-    session: &OwnerSession,
-    description: &mut ClusterDescription,
-    cluster: &NewClusterSettings,
-    account: Option<&KmsAccountSettings>,
-    prompts: &dyn OwnerPrompts,
-    progress: &Progress,
-) -> Result {
-    let owner_dir = &session.dir;
-    if cluster.pin {
-        servers::pin_cluster_key(owner_dir, description)?;
-    }
-    // A backup may have revoked the shared certificates.
-    directory::write_certificates(session, false)?;
-    session.record_holders()?;
-    set_up_gateways(session, description, cluster, account, prompts, progress)?;
-    let stored = backups::create(owner_dir, |failure| progress.step(format_args!("! {failure}")));
-    let stored = stored.map_err(|error| {
-        let next = "The cluster runs, but has no backup. Fix the cause, then repeat this command.";
-        Error::Multiple(vec![error.to_string(), next.to_owned()])
-    })?;
-    for made in stored {
-        progress.step(format_args!(
-            "{} stored the backup {}",
-            made.servers.join(", "),
-            made.backup.location
-        ));
-    }
-    Ok(())
-}
-
-/// Adds the gateways that the options ask for. Existing ones keep their names unless others are given.
-fn set_up_gateways(
-    session: &OwnerSession,
-    description: &mut ClusterDescription,
-    cluster: &NewClusterSettings,
-    account: Option<&KmsAccountSettings>,
-    prompts: &dyn OwnerPrompts,
-    progress: &Progress,
-) -> Result {
-    let owner_dir = &session.dir;
-    for (kind, names) in &cluster.gateways {
-        let gateways = description.gateways(*kind).get_or_insert_with(GatewayDescription::default);
-        if !names.is_empty() {
-            gateways.names.clone_from(names);
+impl NewClusterSettings {
+    pub(crate) fn to_setup(&self) -> Setup {
+        Setup {
+            servers: self.servers.clone(),
+            gateways: self.gateways.clone(),
+            pin: self.pin,
+            ..Setup::default()
         }
     }
-    let is_first = description.kms.as_ref().is_some_and(|gateways| gateways.generation == 0);
-    gateways::reconcile(session, description, account.filter(|_| is_first), prompts, progress)?;
-    // Or the next `renew` would go back to the former names.
-    owner_dir.save_description(description)
-}
 
-impl NewClusterSettings {
     pub(crate) fn server_names(&self) -> Vec<String> {
         self.servers.iter().map(ToString::to_string).collect()
     }
 }
 
-fn create_users(
+fn create_crypto_user(
     owner_dir: &OwnerDir,
-    description: &ClusterDescription,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    let (mut leader, status) = strongroom_provisioner::reconcile::members::connect_to_leader(
-        owner_dir,
-        &description.hsms,
-    )?;
-    if status.phase() != ClusterPhase::Active {
-        leader.activate(prompts.secret(OwnerSecret::AdminPassword, true)?.as_bytes())?;
-        progress.step(format_args!("cluster activated: `{ADMIN}` has a password"));
-    }
     let client = Client::open(client_config::read(owner_dir)?, PROGRAM)?;
     if users::has_user(&client, CRYPTO_USER)? {
         return Ok(());

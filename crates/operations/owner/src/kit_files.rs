@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use strongroom_provisioner::kit::{
+use strongroom_kit::{
     KitFile, OpenedShare, RecoveryKit, SplitFile, SplitKit, protect_memory, share_path,
 };
 use strongroom_provisioner::{Error, Progress, Result, bail, usage};
@@ -22,7 +22,7 @@ pub fn open(file: &Path, secret: OwnerSecret, prompts: &dyn OwnerPrompts) -> Res
             file.display()
         ),
         KitFile::Whole(sealed) => {
-            return RecoveryKit::from_whole(file, &sealed, &prompts.secret(secret, false)?);
+            return Ok(RecoveryKit::from_whole(file, &sealed, &prompts.secret(secret, false)?)?);
         }
         KitFile::Split(split) => split,
     };
@@ -32,7 +32,11 @@ pub fn open(file: &Path, secret: OwnerSecret, prompts: &dyn OwnerPrompts) -> Res
             passphrase_file: prompts.secret_file(secret).map(Path::to_owned),
         });
     }
-    RecoveryKit::from_shares(file, &split.kit, &open_shares(file, &split.kit, sources, prompts)?)
+    Ok(RecoveryKit::from_shares(
+        file,
+        &split.kit,
+        &open_shares(file, &split.kit, sources, prompts)?,
+    )?)
 }
 
 /// The shares of as many different holders as the kit needs. On a terminal, a holder's mistake does not end the ceremony.

@@ -1,42 +1,61 @@
-//! The owner's commands for a cluster of servers: `init`, `add`, `replace`, `restore`, `renew` and the backups.
+//! The owner's commands for a cluster of servers: `init`, `add`, `replace`, `leave`, `restore`, `renew`, `upgrade`, `kit`
+//! and the backups.
 //!
-//! They run on the owner's laptop, and the cluster needs none of them to keep running. Each writes the desired members
-//! into `region.json`, claims new servers, and has the provisioner's reconciler do the rest. So each can be killed at
-//! any moment, and repeated.
+//! They run on the owner's laptop, and the cluster needs none of them to keep running. This crate has their I/O:
+//! `strongroom_planner` decides each step. So each command can be killed at any moment, and repeated from any directory
+//! that has the kit.
 //!
-//! The modules in reading order. Each uses only those before it:
-//!
-//! 1. [`OwnerPrompts`]: secrets and confirmations. [`kit_files`] opens and saves a kit, and [`OwnerSession`] holds it.
-//! 2. `claim`: proves the token both ways, and takes a server.
-//! 3. [`directory`]: the laptop's files, which the kit and the servers can rebuild.
-//! 4. [`backups`], [`gateways`]: what the servers do beside their HSMs.
-//! 5. [`members`]: `add`, `replace`, `recover` and `renew`. [`upgrade`] restarts them, and [`reclaim`] wins back clients.
-//!    [`recovery_checks`] come before `recover`.
-//! 6. [`init`], [`restore`]: a new cluster, empty or from a backup. [`options`] checks theirs against an existing one.
-//! 7. [`credentials`], [`rotation`]: people come and leave.
+//! | module | what it is about |
+//! |---|---|
+//! | `executor`, `observer` | [`run`] carries out a command's steps, and observes the servers in between. Start here. |
+//! | [`init`], [`restore`], [`rotation`], [`upgrade`], [`recovery`] | What one command needs beyond that. |
+//! | [`credentials`], [`backups`] | Commands that are not planned. |
+//! | [`directory`], `client_file` | The laptop's files, which the kit and the servers can rebuild. |
+//! | `claim`, `cluster_key`, [`reclaim`], [`gateways`], `gateway_keys`, `access`, `upgrade_lock`, [`options`] | Single steps. |
+//! | [`OwnerPrompts`], [`kit_files`], [`OwnerSession`] | Secrets and confirmations, and the opened kit. |
 
 #![forbid(unsafe_code)]
 
+mod access;
 pub mod backups;
 mod claim;
+mod client_file;
+mod cluster_key;
 pub mod credentials;
 pub mod directory;
+mod executor;
 mod gateway_keys;
 pub mod gateways;
 pub mod init;
 pub mod kit_files;
-pub mod members;
+mod observer;
 pub mod options;
 mod prompts;
 pub mod reclaim;
-pub mod recovery_checks;
+pub mod recovery;
 pub mod restore;
 pub mod rotation;
 mod session;
 pub mod upgrade;
+mod upgrade_lock;
 
-pub use prompts::{OwnerPrompts, OwnerSecret, ShareSource};
-pub use session::OwnerSession;
+use strongroom_provisioner::Progress;
+
+pub use self::executor::run;
+use self::gateways::GatewayRecords;
+pub use self::prompts::{OwnerPrompts, OwnerSecret, ShareSource};
+pub use self::session::OwnerSession;
 
 /// The name that HSMs record for these commands' connections.
 const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
+
+/// What a command gets from the program that runs it.
+#[derive(Clone, Copy)]
+pub struct CommandEnvironment<'a> {
+    /// Secrets and confirmations.
+    pub prompts: &'a dyn OwnerPrompts,
+    /// The gateways' records.
+    pub records: &'a dyn GatewayRecords,
+    /// Its output.
+    pub progress: &'a Progress,
+}

@@ -3,58 +3,24 @@
 
 use strongroom_client::Client;
 use strongroom_client::config::ConnectTarget;
+use strongroom_description::{ClusterDescription, GatewayKind};
 use strongroom_hsm::mode_name;
-use strongroom_provisioner::directory::{
-    ClusterDescription, GatewayKind, OwnerDir, ServerLocation, StoredSecret,
-};
-use strongroom_provisioner::driver::{ServerConnection, ServerIdentity};
+use strongroom_planner::mismatches::missing_gateway;
+use strongroom_provisioner::directory::{OwnerDir, StoredSecret};
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::reconcile::users::{ADMIN, CRYPTO_USER};
-use strongroom_provisioner::{Error, Result, bail, usage};
+use strongroom_provisioner::{Result, bail, usage};
 use strongroom_wire::message::Role;
 
-use crate::gateways::{KmsAccount, KmsAccountSettings};
+use crate::gateways::{GatewayLogin, GatewayRecords, KmsAccount, KmsAccountSettings};
 use crate::init::{InitSettings, NewClusterSettings};
-use crate::{OwnerPrompts, OwnerSecret, OwnerSession, PROGRAM, gateways};
+use crate::{OwnerPrompts, OwnerSecret, OwnerSession, PROGRAM};
 
 pub(crate) fn check_mode(found: &ClusterDescription, fips: Option<bool>) -> Result {
     if fips.is_some_and(|fips| fips != found.fips) {
         bail!("{} is in mode {}, which cannot be changed", found.cluster_id, mode_name(found.fips));
     }
     Ok(())
-}
-
-/// Each server must be a member, under this name or another.
-pub(crate) fn check_servers(
-    owner_dir: &OwnerDir,
-    found: &ClusterDescription,
-    servers: &[ServerLocation],
-) -> Result {
-    let answers_as_member = |server: &ServerLocation| {
-        let identity =
-            ServerConnection::open(owner_dir, server).map(|connection| connection.identity);
-        matches!(identity, Ok(ServerIdentity::Claimed(hsm_id)) if found.hsm(&hsm_id).is_ok())
-    };
-    let is_member =
-        |server| found.hsms.iter().any(|hsm| hsm.is_on(server)) || answers_as_member(server);
-    match servers.iter().find(|server| !is_member(server)) {
-        Some(other) => Err(not_a_member(owner_dir, found, other)),
-        None => Ok(()),
-    }
-}
-
-pub(crate) fn not_a_member(
-    owner_dir: &OwnerDir,
-    found: &ClusterDescription,
-    server: &ServerLocation,
-) -> Error {
-    usage!(
-        "{} is the directory of {}, which has no server {server}. `strongroom add {server}{}` adds it; a new cluster \
-         needs a new --dir",
-        owner_dir.dir().display(),
-        found.cluster_id,
-        owner_dir.dir_option()
-    )
 }
 
 /// Logs in with each password that was given in a file.
@@ -79,14 +45,16 @@ pub(crate) fn check_passwords(owner_dir: &OwnerDir, prompts: &dyn OwnerPrompts) 
     Ok(())
 }
 
-pub(crate) fn check_kms_account(session: &OwnerSession, settings: &KmsAccountSettings) -> Result {
-    let owner_dir = &session.dir;
+pub(crate) fn check_kms_account(
+    session: &OwnerSession,
+    settings: &KmsAccountSettings,
+    records: &dyn GatewayRecords,
+) -> Result {
     if settings.id.is_none() && settings.region.is_none() {
         return Ok(());
     }
-    let pin = gateways::current_pin(session, GatewayKind::Kms)?;
     let KmsAccount { id, region: name } =
-        settings.store.read(client_config::read(owner_dir)?, pin)?;
+        records.kms_account(GatewayLogin::current(session, GatewayKind::Kms)?)?;
     for (option, wanted, is) in
         [("--kms-account", &settings.id, id), ("--kms-region", &settings.region, name)]
     {
@@ -97,18 +65,6 @@ pub(crate) fn check_kms_account(session: &OwnerSession, settings: &KmsAccountSet
         }
     }
     Ok(())
-}
-
-/// The option of a gateway that the directory lacks, or has with other names.
-pub(crate) fn missing_gateway(
-    found: &ClusterDescription,
-    cluster: &NewClusterSettings,
-) -> Option<String> {
-    let mut found = found.clone();
-    let (kind, _) = cluster.gateways.iter().find(|(kind, names)| {
-        found.gateways(*kind).as_ref().is_none_or(|it| !names.is_empty() && it.names != *names)
-    })?;
-    Some(format!("--{0} or --{0}-name", kind.command()))
 }
 
 /// For `init --once` in a directory that it has finished: checks what needs neither the kit nor the servers.
@@ -124,7 +80,7 @@ pub fn check_finished(
         matches!(target, Ok(ConnectTarget::Cluster(it)) if !it.cluster_keys.is_empty())
     };
     let missing_pin = (cluster.pin && !is_pinned()).then(|| "--pin".to_owned());
-    match missing_gateway(&found, cluster).or(missing_pin) {
+    match missing_gateway(&found, &cluster.gateways).or(missing_pin) {
         Some(option) => Err(usage!(
             "{} was set up without this {option}, and --once changes nothing: run the command once without --once",
             owner_dir.dir().display()

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use strongroom_crypto::SecretBytes;
+use strongroom_description::ServerLocation;
+use strongroom_kit::KitHolders;
+use strongroom_protocols::server::ClaimToken;
 use strongroom_provisioner::Result;
-use strongroom_provisioner::directory::ServerLocation;
-use strongroom_provisioner::driver::server_protocol::ClaimToken;
-use strongroom_provisioner::kit::KitHolders;
 
 /// A secret that the owner chooses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,4 +64,7 @@ pub trait OwnerPrompts {
 
     /// Fails unless the owner says yes.
     fn confirm(&self, question: &str) -> Result;
+
+    /// The same on a terminal. A script goes on.
+    fn confirm_on_terminal(&self, question: &str) -> Result;
 }

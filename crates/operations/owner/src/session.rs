@@ -1,13 +1,14 @@
 //! The opened recovery kit, for as long as one command runs.
 
+use strongroom_kit::RecoveryKit;
+use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::Result;
 use strongroom_provisioner::admin::ownership_of;
 use strongroom_provisioner::directory::OwnerDir;
-use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{self, ServerClient};
-use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::reconcile::members::connect_to_leader;
-use strongroom_wire::ownership::Ownership;
+use strongroom_vault::level::RECORDS_OWNER_COMMANDS;
+use strongroom_wire::ownership::{KitOrigin, Ownership};
 
 /// What a command has that acts as the owner. A function that signs nothing takes only the directory.
 pub struct OwnerSession {
@@ -23,20 +24,27 @@ impl OwnerSession {
         Ok(Self { dir: dir.as_owner(&kit)?, kit })
     }
 
-    /// Changes the cluster's settings. Returns the servers that have not confirmed the result.
+    /// Changes the cluster's settings. `action` is for the audit log.
+    pub(crate) fn edit_ownership(
+        &self,
+        action: String,
+        change: impl FnOnce(&mut Ownership) -> Result,
+    ) -> Result {
+        let (mut leader, status) = connect_to_leader(&self.dir, &self.dir.description()?.hsms)?;
+        let present = ownership_of(&status)?;
+        let mut changed = present.clone();
+        change(&mut changed)?;
+        if changed == present { Ok(()) } else { leader.set_ownership(&self.kit, changed, action) }
+    }
+
+    /// The same, and waits for the servers. Returns those that have not confirmed the result.
     pub(crate) fn change_ownership(
         &self,
         action: String,
         change: impl FnOnce(&mut Ownership) -> Result,
     ) -> Result<Vec<String>> {
+        self.edit_ownership(action, change)?;
         let hsms = self.dir.description()?.hsms;
-        let (mut leader, status) = connect_to_leader(&self.dir, &hsms)?;
-        let present = ownership_of(&status)?;
-        let mut changed = present.clone();
-        change(&mut changed)?;
-        if changed != present {
-            leader.set_ownership(&self.kit, changed, action)?;
-        }
         let confirmed =
             driver::in_parallel(&hsms, |hsm| driver::connect(&self.dir, hsm)?.current_status());
         Ok(hsms
@@ -51,12 +59,19 @@ impl OwnerSession {
     pub fn record_holders(&self) -> Result {
         let (mut leader, status) = connect_to_leader(&self.dir, &self.dir.description()?.hsms)?;
         let Ok(present) = ownership_of(&status) else { return Ok(()) };
-        let holders = self.kit.holders();
-        let changed = Ownership {
-            holders: holders.names.clone(),
-            threshold: holders.threshold,
-            ..present.clone()
+        let (holders, mut changed) = (self.kit.holders(), present.clone());
+        note_holders(&mut changed, &self.kit, status.level);
+        // Files with other holders go on working, whichever the owner has opened this time.
+        let has_other_files = match present.kit_origin() {
+            KitOrigin::Unknown => false,
+            KitOrigin::Original => {
+                (&present.holders, present.threshold) != (&holders.names, holders.threshold)
+            }
+            KitOrigin::Split => true,
         };
+        if has_other_files {
+            changed.set_kit_origin(KitOrigin::Split);
+        }
         if changed == present && present.version > 0 {
             return Ok(());
         }
@@ -79,4 +94,15 @@ impl OwnerSession {
             _ => Ok(()),
         }
     }
+}
+
+/// Puts a kit's holders into the settings of a cluster at this level.
+pub(crate) fn note_holders(ownership: &mut Ownership, kit: &RecoveryKit, level: u32) {
+    (ownership.holders, ownership.threshold) =
+        (kit.holders().names.clone(), kit.holders().threshold);
+    ownership.set_kit_origin(if level >= RECORDS_OWNER_COMMANDS {
+        kit.origin()
+    } else {
+        KitOrigin::Unknown
+    });
 }

@@ -1,50 +1,65 @@
 //! `strongroom upgrade` for servers: each restarts with the program that is installed there.
 
+use strongroom_description::ClusterDescription;
+use strongroom_planner::{Command, UpgradeStep};
 use strongroom_provisioner::directory::OwnerDir;
-use strongroom_provisioner::operations::upgrade::{raise_level, rolling_restart};
-use strongroom_provisioner::{Progress, Result, bail, driver};
-use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_provisioner::operations::upgrade::raise_level;
+use strongroom_provisioner::service_health::wait_for_gateways;
+use strongroom_provisioner::{Progress, Result, driver};
 
-use crate::gateways::describe_servers;
+use crate::CommandEnvironment;
+use crate::upgrade_lock::UpgradeLock;
 
-/// Restarts the servers one by one. With `raise`, their log then uses this version's new features.
+/// With `restart`, restarts the servers one by one. With `raise`, their log then uses this version's new features.
 ///
 /// # Errors
 /// Before any restart if a server is down or yet to join, and at the first one that does not come back.
-pub fn run(owner_dir: &OwnerDir, raise: bool, progress: &Progress) -> Result {
+pub fn run(
+    owner_dir: &OwnerDir,
+    restart: bool,
+    raise: bool,
+    environment: CommandEnvironment<'_>,
+) -> Result {
     // A restart beside a removal could cost the majority.
-    let _change_lock = owner_dir.lock_for_changes(progress)?;
-    let description = owner_dir.description()?;
-    let _upgrade_lock = owner_dir.lock_for_upgrade()?;
-    progress.line(&description.cluster_id);
-    let hsms = description.staying();
-    let statuses = driver::statuses(owner_dir, &hsms);
-    // A restart beside a server that is down could cost the majority.
-    let failures = driver::failure_lines(&statuses);
-    if !failures.is_empty() {
-        bail!(
-            "no server was restarted, because all must respond first. `strongroom status{}` names the \
-                     cure{failures}",
-            owner_dir.dir_option()
-        );
+    let take_locks = || -> Result<_> {
+        Ok((owner_dir.lock_for_changes(environment.progress)?, owner_dir.lock_for_upgrade()?))
+    };
+    let _locks = (restart && !owner_dir.is_dry_run()).then(take_locks).transpose()?;
+    if restart {
+        environment.progress.line(&owner_dir.description()?.cluster_id);
     }
-    let is_waiting = |status: &&StatusReply| status.state() == HsmState::Waiting;
-    if let Some(waiting) = statuses.iter().flatten().find(is_waiting) {
-        bail!(
-            "no server was restarted, because {} is yet to join. `strongroom status{}` names the cure",
-            description.hsm(&waiting.hsm_id)?.name(),
-            owner_dir.dir_option()
-        );
+    crate::run(owner_dir, None, Command::Upgrade { restart, raise }, environment)
+}
+
+pub(crate) fn run_step(
+    step: &UpgradeStep,
+    (dir, description): (&OwnerDir, &ClusterDescription),
+    lock: &mut UpgradeLock,
+    progress: &Progress,
+) -> Result {
+    match step {
+        UpgradeStep::Lock { .. } => lock.take(dir, &description.staying()),
+        UpgradeStep::Restart(target) => {
+            let hsm = description.hsm(&target.hsm_id)?;
+            let server = driver::of(dir, hsm);
+            server.stop()?;
+            lock.forget(hsm);
+            // It names the cause at once if the HSM does not start.
+            let start = || server.start(description, false).map(drop);
+            start().or_else(|_| start())
+        }
+        UpgradeStep::ConfirmRestart { target, was } => {
+            wait_for_gateways(dir, description)?;
+            let status = driver::status(dir, description.hsm(&target.hsm_id)?)?;
+            progress.step(format_args!(
+                "{} restarted, version {} (was {was})",
+                target.hsm_id,
+                status.release()
+            ));
+            Ok(())
+        }
+        UpgradeStep::SetLevel { raise } => {
+            raise_level(dir, &description.staying(), *raise, progress)
+        }
     }
-    rolling_restart(owner_dir, &description, &hsms, progress)?;
-    raise_level(owner_dir, &hsms, raise, progress)?;
-    if raise
-        && describe_servers(owner_dir, &description)
-            .iter()
-            .flat_map(|it| &it.gateways)
-            .any(|it| !it.has_key)
-    {
-        progress.step(format_args!("the gateways still log in by password: `strongroom renew{}` gives them keys, which nobody can lock out", owner_dir.dir_option()));
-    }
-    Ok(())
 }

@@ -3,7 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::message_kinds::ServerFailure;
+use strongroom_description::UnknownHsm;
+use strongroom_protocols::server::TokenError;
+use strongroom_wire::refusal::RefusalKind;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -48,11 +50,14 @@ pub enum Error {
     #[error("{service} failed to start: {problem}")]
     ServiceStart { service: &'static str, problem: String },
     /// The HSM refused a request on port 2224.
-    #[error("the HSM refused the request: {0}")]
-    Refused(String),
-    /// The HSM refused to make a backup, because no key could open it.
-    #[error("the HSM refused the request: {0}")]
-    NoBackupRecipient(String),
+    #[error("the HSM refused the request: {1}")]
+    Refused(RefusalKind, String),
+    /// This server refuses or fails its caller's request, for a reason that has a code.
+    #[error("{1}")]
+    Refusing(RefusalKind, String),
+    /// An owner's command does not go on.
+    #[error("{}", .0.message)]
+    Plan(strongroom_planner::Refusal),
     /// The cluster keeps an HSM that was to leave. It stays a member, and is no longer marked.
     #[error("{0}")]
     RemovalRefused(String),
@@ -79,7 +84,7 @@ pub enum Error {
     ServerEmpty { server: String, hsm_id: String, cure: Option<String> },
     /// A server's supervisor refused or failed a request.
     #[error("the server {server}: {problem}")]
-    Server { server: String, kind: ServerFailure, problem: String },
+    Server { server: String, kind: RefusalKind, problem: String },
     /// One message for each part that failed.
     #[error("{}", .0.join("\n"))]
     Multiple(Vec<String>),
@@ -119,7 +124,7 @@ impl Error {
     }
 
     /// Whether an HSM could not be reached, or its connection broke.
-    pub(crate) fn is_connection_failure(&self) -> bool {
+    pub fn is_connection_failure(&self) -> bool {
         matches!(
             self,
             Self::NotRunning(_)
@@ -136,9 +141,28 @@ impl Error {
     }
 
     /// A server's refusal or failure.
-    pub fn of_server(server: impl ToString, problem: impl Into<String>) -> Self {
-        let problem = problem.into();
-        Self::Server { server: server.to_string(), kind: ServerFailure::of(&problem), problem }
+    pub fn of_server(server: impl ToString, kind: RefusalKind, problem: impl Into<String>) -> Self {
+        Self::Server { server: server.to_string(), kind, problem: problem.into() }
+    }
+
+    /// The code with which an HSM or a server has refused, or with which a server reports this error to its caller.
+    pub fn refusal_kind(&self) -> RefusalKind {
+        match self {
+            Self::Refused(kind, _) | Self::Refusing(kind, _) | Self::Server { kind, .. } => *kind,
+            Self::Usage(_) => RefusalKind::InvalidRequest,
+            Self::InvalidBackup(_) => RefusalKind::InvalidBackup,
+            Self::File { .. } | Self::Write(_) | Self::Io { .. } => RefusalKind::Storage,
+            Self::NoLeader(_) => RefusalKind::NoMajority,
+            _ => RefusalKind::Other,
+        }
+    }
+
+    /// Its kind, for logs and tests.
+    pub fn kind_name(&self) -> &'static str {
+        match self {
+            Self::Plan(refusal) => refusal.reason.name(),
+            _ => self.refusal_kind().name(),
+        }
     }
 
     /// Fails with these messages, if there are any.
@@ -148,7 +172,7 @@ impl Error {
 
     /// The region has no such HSM.
     pub fn unknown_hsm(hsm_id: &str) -> Self {
-        Self::Usage(format!("the region has no HSM {hsm_id}; `strongroom status` lists its HSMs"))
+        UnknownHsm(hsm_id.to_owned()).into()
     }
 
     /// For `map_err`: the control plane or a gateway has failed to start.
@@ -172,6 +196,34 @@ impl Error {
     pub fn file<E: std::fmt::Display>(file: &Path) -> impl FnOnce(E) -> Self {
         let file = file.to_owned();
         move |problem| Self::File { file, problem: problem.to_string() }
+    }
+}
+
+impl From<strongroom_kit::Error> for Error {
+    fn from(error: strongroom_kit::Error) -> Self {
+        use strongroom_kit::Error as KitError;
+        match error {
+            KitError::Usage(message) => Self::Usage(message),
+            KitError::File { file, problem } => Self::File { file, problem },
+            KitError::Write(error) => Self::Write(error),
+            KitError::Certificate { what, problem } => Self::Certificate { what, problem },
+            KitError::Hardening(_) | KitError::Other(_) => Self::other(error),
+        }
+    }
+}
+
+impl From<TokenError> for Error {
+    fn from(error: TokenError) -> Self {
+        match error {
+            TokenError::TooShort | TokenError::Missing => Self::Usage(error.to_string()),
+            TokenError::Random(error) => Self::other(error),
+        }
+    }
+}
+
+impl From<UnknownHsm> for Error {
+    fn from(error: UnknownHsm) -> Self {
+        Self::Usage(error.to_string())
     }
 }
 

@@ -6,14 +6,13 @@
 //!
 //! The modules in reading order. Each uses only those before it:
 //!
-//! 1. [`seal`], [`kit`]: the setting `--seal`, and the recovery kit of a cluster of servers.
-//! 2. [`directory`], [`backup_files`]: a region's files, and those at a destination of servers' backups.
-//! 3. [`certificates`]: customerCA, and the identities of processes.
-//! 4. [`message_kinds`], [`admin`]: the kinds of refusals that arrive as text, and the client of port 2224.
-//! 5. [`driver`]: starts, stops, erases and connects to one HSM, here, on a host or on a server.
-//! 6. [`reconcile`]: makes a cluster match its description.
-//! 7. [`service_health`]: whether the gateways beside the HSMs work.
-//! 8. [`operations`]: what else an operator does to a cluster.
+//! 1. [`directory`], [`backup_files`]: a region's files, and those at a destination of servers' backups.
+//! 2. [`certificates`]: customerCA, and the identities of processes.
+//! 3. [`admin`]: the client of port 2224.
+//! 4. [`driver`]: starts, stops, erases and connects to one HSM, here, on a host or on a server.
+//! 5. [`reconcile`]: makes a region match its description.
+//! 6. [`service_health`]: whether the gateways beside the HSMs work.
+//! 7. [`operations`]: what else an operator does to a cluster.
 
 #![forbid(unsafe_code)]
 
@@ -23,12 +22,9 @@ pub mod certificates;
 pub mod directory;
 pub mod driver;
 mod error;
-pub mod kit;
-pub mod message_kinds;
 pub mod operations;
 mod progress;
 pub mod reconcile;
-pub mod seal;
 pub mod service_health;
 
 pub use error::{Error, Result};

@@ -6,14 +6,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use strongroom_client::{Call as _, Client};
+use strongroom_description::{ClusterDescription, GatewayKind};
+use strongroom_protocols::message_kinds::{LockedUsers, RENEW_CURE, with_gateway_cure};
+use strongroom_protocols::server::ServerRequest;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::Role;
 
-use crate::directory::{ClusterDescription, ClusterDir, GatewayKind, OwnerDir};
-use crate::driver::server_protocol::ServerRequest;
+use crate::directory::{ClusterDir, OwnerDir};
 use crate::driver::{OperatorCommands, ServerClient};
-use crate::message_kinds::{LockedUsers, RENEW_CURE, with_gateway_cure};
 use crate::reconcile::client_config;
 use crate::{Error, Result, driver};
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use rustls::ClientConnection;
 use rustls::pki_types::ServerName;
+use strongroom_description::HsmDescription;
+use strongroom_protocols::deadline_stream::DeadlineStream;
 use strongroom_provisioner::certificates::{self, pinned_tls};
-use strongroom_provisioner::directory::HsmDescription;
-use strongroom_provisioner::driver::deadline_stream::DeadlineStream;
 use strongroom_provisioner::{Error, Result};
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::{PORT_PEERS, PORT_SUPERVISOR};

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use prost::Message as _;
 use strongroom_files::{escape, pem};
+use strongroom_kit::callers::{Caller, CallerError, CallerRole};
 use strongroom_pki::calendar;
 use strongroom_provisioner::admin::AdminClient;
-use strongroom_provisioner::kit::callers::{Caller, CallerRole};
-use strongroom_provisioner::{Error, Result, bail, usage};
+use strongroom_provisioner::{Error, Result, usage};
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::ownership::RecordCaller;
+use strongroom_wire::refusal::RefusalKind;
 
 use crate::claim::{ClaimState, ClaimedServer};
 use crate::lock;
@@ -41,14 +42,22 @@ impl Peer {
             &claimed.ownership,
             calendar::now(),
         );
-        let caller = caller.map_err(Error::Usage)?;
+        let caller = caller.map_err(|refusal| {
+            let kind = match refusal {
+                CallerError::Invalid(_) => RefusalKind::CallerInvalid,
+                CallerError::Revoked(_) => RefusalKind::CallerRevoked,
+            };
+            Error::Refusing(kind, refusal.to_string())
+        })?;
         let cure = match required {
             _ if caller.role.includes(required) => return Ok(caller),
             CallerRole::Owner => "the recovery kit",
             CallerRole::Gateways => "a credential with the role gateways",
             CallerRole::Operator | CallerRole::Viewer => "operator.key",
         };
-        bail!("the {} may not send this request: it needs {cure}", caller.role.name())
+        let message =
+            format!("the {} may not send this request: it needs {cure}", caller.role.name());
+        Err(Error::Refusing(RefusalKind::Forbidden, message))
     }
 
     /// Checks the caller against the cluster's present state, and records `action`.
@@ -71,9 +80,12 @@ impl Peer {
         let caller = self.check(server, required)?;
         // `recover` needs the owner without a majority, and version 0.3.0 has allowed its certificates that too.
         if !is_current && !is_owner && (caller.name.is_some() || caller.shared_id != 0) {
-            bail!(
-                "it cannot check that the credential {caller} is still valid, because its HSM does not reach a majority"
-            );
+            return Err(Error::Refusing(
+                RefusalKind::NoMajority,
+                format!(
+                    "it cannot check that the credential {caller} is still valid, because its HSM does not reach a majority"
+                ),
+            ));
         }
         tracing::info!(caller = %self.address, "{caller} asks for: {}", escape::line(action));
         let record = RecordCaller {

@@ -3,12 +3,12 @@
 use std::net::UdpSocket;
 
 use strongroom_hsm::{DiskProtection, PassphraseSource, SealConfig};
+use strongroom_kit::protect_memory;
+use strongroom_protocols::server::ServerClaim;
 use strongroom_provisioner::directory::HostDir;
-use strongroom_provisioner::driver::server_protocol::ServerClaim;
 use strongroom_provisioner::driver::supervisor::{check_seal, try_seal_once};
-use strongroom_provisioner::kit::protect_memory;
-use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Progress, Result, usage};
+use strongroom_seal_providers::SealSetting;
 
 use crate::ServerSettings;
 use crate::claim::ClaimRecord;

@@ -7,16 +7,13 @@ use std::sync::Arc;
 use prost::Message as _;
 use rustls::ServerConfig;
 use serde::{Deserialize, Serialize};
+use strongroom_description::ServerLocation;
 use strongroom_files::{pem, text};
+use strongroom_kit::certificates::claimed_hsm_id;
 use strongroom_pki::Certificate;
+use strongroom_protocols::server::{ClaimToken, ServerClaim, server_fingerprint};
 use strongroom_provisioner::certificates::{self, pinned_tls};
-use strongroom_provisioner::directory::{
-    KeyFiles, ServerLocation, read_file, read_json, write_json,
-};
-use strongroom_provisioner::driver::server_protocol::{
-    ClaimToken, ServerClaim, server_fingerprint,
-};
-use strongroom_provisioner::kit::certificates::claimed_hsm_id;
+use strongroom_provisioner::directory::{KeyFiles, read_file, read_json, write_json};
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_seal::write_atomically;
 use strongroom_wire::ownership::Ownership;

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use strongroom_aws::storage::{Storage, StorageLocation};
-use strongroom_provisioner::directory::shell_quote;
+use strongroom_files::escape::shell_quote;
 use strongroom_provisioner::{Error, Result, usage};
 
 const TEST_FILE: &str = ".write-test";

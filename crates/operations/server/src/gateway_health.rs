@@ -2,11 +2,11 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use strongroom_provisioner::directory::GatewayKind;
-use strongroom_provisioner::driver::server_protocol::{PORT_GATEWAY_METRICS, PORT_KMIP_METRICS};
-use strongroom_provisioner::message_kinds::{
+use strongroom_description::GatewayKind;
+use strongroom_protocols::message_kinds::{
     RENEW_CURE, gateway_failure_prefix, refused_gateway_login,
 };
+use strongroom_protocols::server::{PORT_GATEWAY_METRICS, PORT_KMIP_METRICS};
 use strongroom_provisioner::service_health::http_get;
 
 use crate::ServerSettings;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use strongroom_provisioner::Result;
-use strongroom_provisioner::directory::GatewayKind;
-use strongroom_provisioner::message_kinds::{
+use strongroom_description::GatewayKind;
+use strongroom_protocols::message_kinds::{
     HSM_START_FAILURE, gateway_failure_prefix, with_gateway_cure,
 };
+use strongroom_provisioner::Result;
 use strongroom_wire::admin::{HsmState, LoadReply, StatusReply};
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::ClusterPhase;

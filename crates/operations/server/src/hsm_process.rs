@@ -6,9 +6,9 @@ use std::process::Child;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_hsm::LogDestination;
 use strongroom_provisioner::admin::AdminClient;
-use strongroom_provisioner::directory::{ClusterDescription, HsmDescription};
 use strongroom_provisioner::{Error, Result};
 
 use crate::claim::{ClaimedServer, HsmStart};
@@ -103,7 +103,7 @@ pub(crate) fn take_sample(server: &ServerSupervisor, connection: &mut Option<Adm
         let status = hsm.status().ok()?;
         // Only a member has a load, and the HSM logs each refusal.
         let (status, load) = match (status.node != 0).then(|| hsm.load()) {
-            None | Some(Err(Error::Refused(_))) => (status, None),
+            None | Some(Err(Error::Refused(..))) => (status, None),
             Some(answer) => answer.map(|(status, load)| (status, Some(load))).ok()?,
         };
         *connection = Some(hsm);

@@ -11,14 +11,15 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use rustls::{ServerConnection, StreamOwned};
+use strongroom_kit::callers::{Caller, CallerRole};
 use strongroom_pki::{Certificate, calendar};
-use strongroom_provisioner::driver::deadline_stream::DeadlineStream;
-use strongroom_provisioner::driver::server_protocol::{
+use strongroom_protocols::deadline_stream::DeadlineStream;
+use strongroom_protocols::server::{
     ClaimToken, ProverSide, ServerGreeting, ServerInfo, ServerReply, ServerRequest, TokenProof,
-    channel_binding, read_line, write_line,
+    channel_binding, read_line, write_line, write_refusal,
 };
-use strongroom_provisioner::kit::callers::{Caller, CallerRole};
-use strongroom_provisioner::{Result, bail};
+use strongroom_provisioner::{Error, Result, bail};
+use strongroom_wire::refusal::RefusalKind;
 
 use crate::authorization::Peer;
 use crate::claim::{ClaimRecord, ClaimState, ClaimedServer, HsmStart};
@@ -120,7 +121,10 @@ fn serve_claim(
         let mut ownership = lock(&server.ownership);
         if !matches!(&*ownership, ClaimState::Unclaimed { token: current, .. } if Arc::ptr_eq(current, token))
         {
-            bail!("somebody else has just claimed it");
+            return Err(Error::Refusing(
+                RefusalKind::Conflict,
+                "somebody else has just claimed it".into(),
+            ));
         }
         let message =
             format!("claimed as {} of {}, named {}", claim.hsm_id, claim.cluster_id, claim.name);
@@ -135,15 +139,19 @@ fn serve_claim(
         tracing::info!(caller = %claimed_from, "{message}");
         Ok(())
     };
-    let reply = match take_claim(read_line(&mut stream)?) {
-        Ok(()) => ServerReply::Info(ServerInfo {
-            unwritable: server.unwritable(),
-            ..ServerInfo::default()
-        }),
-        Err(e) => ServerReply::Refused(e.to_string()),
-    };
+    let taken = take_claim(read_line(&mut stream)?);
     stream.sock.restart_timer();
-    write_line(&mut stream, &reply)
+    match taken {
+        Ok(()) => {
+            let info = ServerInfo { unwritable: server.unwritable(), ..ServerInfo::default() };
+            write_line(&mut stream, &ServerReply::Info(info))
+        }
+        Err(error) => refuse(&mut stream, &error),
+    }
+}
+
+fn refuse(stream: &mut impl Write, error: &Error) -> io::Result<()> {
+    write_refusal(stream, &ServerReply::Refused(error.to_string()), error.refusal_kind())
 }
 
 /// An unclaimed server's authentication. It proves the token only to a caller that has proved it.
@@ -174,7 +182,11 @@ fn serve_request(
     let peer = Peer { certificate: certificate.unwrap_or_default(), address: caller };
     if let Err(refusal) = peer.check(server, CallerRole::Viewer) {
         tracing::warn!(%caller, "refused a caller: {refusal}");
-        return write_line(&mut stream, &ServerGreeting::Refused(refusal.to_string()));
+        return write_refusal(
+            &mut stream,
+            &ServerGreeting::Refused(refusal.to_string()),
+            refusal.refusal_kind(),
+        );
     }
     write_line(&mut stream, &ServerGreeting::Ready)?;
     let request = read_line(&mut stream)?;
@@ -183,8 +195,10 @@ fn serve_request(
     socket.set_read_timeout(Some(IDLE_TIMEOUT))?;
     socket.set_write_timeout(Some(IDLE_TIMEOUT))?;
     let mut stream = StreamOwned::new(stream.conn, socket);
-    let (reply, follow_up) = requests::handle(server, claimed, &peer, request)
-        .unwrap_or_else(|e| (ServerReply::Refused(e.to_string()), FollowUp::Close));
+    let (reply, follow_up) = match requests::handle(server, claimed, &peer, request) {
+        Ok(answer) => answer,
+        Err(error) => return refuse(&mut stream, &error),
+    };
     let replied = write_line(&mut stream, &reply);
     match follow_up {
         FollowUp::Close => replied,

@@ -11,7 +11,6 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode};
 use strongroom_aws::http::HttpServer;
 use strongroom_monitoring::{DiskSpace, HsmMetricsInput, MetricType, PrometheusText, hsm_metrics};
-use strongroom_provisioner::admin::state_text;
 use strongroom_provisioner::driver::Driver as _;
 use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::admin::HsmState;
@@ -95,7 +94,7 @@ fn why_not_ready(server: &ServerSupervisor) -> Option<String> {
     }
     (!sample.is_ready()).then(|| match sample.status.state() {
         HsmState::Serving => "the cluster has no leader, or no admin yet".to_owned(),
-        state => format!("the HSM is {}", state_text(state)),
+        state => format!("the HSM is {}", state.description()),
     })
 }
 

@@ -8,8 +8,9 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use strongroom_provisioner::directory::{GatewayKind, create_private_dir, volume};
-use strongroom_provisioner::kit::protect_memory;
+use strongroom_description::GatewayKind;
+use strongroom_kit::protect_memory;
+use strongroom_provisioner::directory::{create_private_dir, volume};
 use strongroom_provisioner::{Error, Result, bail, certificates};
 use strongroom_wire::PORT_SUPERVISOR;
 

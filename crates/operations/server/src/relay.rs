@@ -2,14 +2,15 @@
 
 use std::io::{self, Read, Write};
 
+use strongroom_kit::callers::CallerRole;
 use strongroom_pki::calendar;
+use strongroom_provisioner::Error;
 use strongroom_provisioner::admin::{AdminClient, RESTORE_TIMEOUT};
-use strongroom_provisioner::kit::callers::CallerRole;
-use strongroom_provisioner::usage;
 use strongroom_wire::admin::{AdminOperation, AdminReply, AdminRequest};
 use strongroom_wire::frame;
 use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::limits::FRAME_BYTES_MAX;
+use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::supervision::GatewayStatus;
 
 use crate::authorization::{Peer, follow_owner};
@@ -40,7 +41,11 @@ pub(crate) fn run(
             }
             Some((role, _)) => peer.check(server, role).map(drop),
             None => peer.check(server, CallerRole::Viewer).and_then(|it| {
-                Err(usage!("the {} may not send this request: no server relays it", it.role.name()))
+                let message = format!(
+                    "the {} may not send this request: no server relays it",
+                    it.role.name()
+                );
+                Err(Error::Refusing(RefusalKind::Forbidden, message))
             }),
         };
         is_in_backup = is_part && allowed.is_ok();
@@ -49,13 +54,15 @@ pub(crate) fn run(
             Ok(()) => hsm.exchange(&request).map_err(io::Error::other)?,
             // The HSM is erased. A refusal would be taken for its own, but after a closed connection callers ask another.
             Err(_) if server.claimed().is_none() => break,
-            Err(refusal) => AdminReply { error: refusal.to_string(), ..AdminReply::default() },
+            Err(refusal) => AdminReply {
+                error: refusal.to_string(),
+                error_kind: refusal.refusal_kind().into(),
+                ..AdminReply::default()
+            },
         };
         if let Some(status) = &mut reply.status {
             follow_owner(server, status);
-            // So that a change counts as exposed as soon as it is acknowledged.
-            lock(&server.backups).observe(status, &server.settings);
-            status.backups = lock(&server.backups).report(&server.settings);
+            status.backups = lock(&server.backups).report_for(status, &server.settings);
             let gateways = gateway::outages(server).into_iter();
             status.gateways = gateways
                 .map(|(kind, outage)| GatewayStatus {
@@ -79,7 +86,11 @@ fn requirement(operation: &AdminOperation) -> Option<(CallerRole, Option<String>
         Op::Status(_) | Op::Load(_) | Op::CatchUp(_) => return Some((Viewer, None)),
         // These are for an HSM without a cluster.
         Op::DomainKey(_) | Op::GiveShare(_) => return Some((Operator, None)),
-        Op::ClusterCsr(_) | Op::DeviceInfo(_) | Op::Join(_) | Op::RecoveryStatement(_) => {
+        Op::ClusterCsr(_)
+        | Op::DeviceInfo(_)
+        | Op::Join(_)
+        | Op::ListAccess(_)
+        | Op::RecoveryStatement(_) => {
             return Some((Owner, None));
         }
         Op::GiveBackupPart(part) if part.restore => return Some((Owner, None)),
@@ -98,6 +109,7 @@ fn requirement(operation: &AdminOperation) -> Option<(CallerRole, Option<String>
         Op::ConfirmClock(_) => (Owner, "confirm-clock", ""),
         Op::UnlockAdmin(it) => (Owner, "unlock-admin", it.admin.as_ref().map_or("", |it| &it.name)),
         Op::ResetAdminPassword(it) => (Owner, "reset-admin-password", &*it.name),
+        Op::ResetGatewayUser(it) => (Owner, "reset-gateway-user", &*it.name),
         Op::SetOwnership(it) => (Owner, &*it.action, ""),
         Op::OwnAuditLog(_)
         | Op::OpenGatewayPassword(_)

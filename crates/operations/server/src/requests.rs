@@ -3,13 +3,14 @@
 use std::fs::{self, File};
 use std::sync::{MutexGuard, TryLockError};
 
+use strongroom_kit::callers::CallerRole;
 use strongroom_pki::calendar;
+use strongroom_protocols::server::{ServerInfo, ServerReply, ServerRequest};
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::driver::Driver as _;
-use strongroom_provisioner::driver::server_protocol::{ServerInfo, ServerReply, ServerRequest};
-use strongroom_provisioner::kit::callers::CallerRole;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_wire::admin::HsmState;
+use strongroom_wire::refusal::RefusalKind;
 
 use crate::authorization::Peer;
 use crate::backups::{BackupState, ClusterBackups};
@@ -40,7 +41,7 @@ pub(crate) fn handle<'a>(
         (role, None) => drop(peer.check(server, role)?),
     }
     if server.is_shutting_down() {
-        bail!("it is stopping or restarting");
+        return Err(Error::Refusing(RefusalKind::Stopping, "it is stopping or restarting".into()));
     }
     let (hsm, backups) = (server.hsm(claimed), ClusterBackups::new(server, claimed));
     let mut follow_up = FollowUp::Close;
@@ -69,7 +70,8 @@ pub(crate) fn handle<'a>(
                 Ok(turn) => turn,
                 Err(TryLockError::Poisoned(turn)) => turn.into_inner(),
                 Err(TryLockError::WouldBlock) => {
-                    bail!("another `strongroom upgrade` is running: wait for its end")
+                    let message = "another `strongroom upgrade` is running: wait for its end";
+                    return Err(Error::Refusing(RefusalKind::Busy, message.into()));
                 }
             });
         }
@@ -128,6 +130,7 @@ pub(crate) fn handle<'a>(
         gateways: gateway::infos(server).collect(),
         unwritable: server.unwritable(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        founds: claimed.claim().founds,
     };
     Ok((ServerReply::Info(info), follow_up))
 }
@@ -190,10 +193,11 @@ fn erase(server: &ServerSupervisor, claimed: &ClaimedServer, force: bool) -> Res
                 .is_ok_and(|it| it.state() == HsmState::Waiting)
     };
     if !force && !has_no_keys() {
-        bail!(
+        let message = format!(
             "its HSM {} may still have keys. If nobody needs them, stop the server and empty its --dir",
             hsm.hsm_id
         );
+        return Err(Error::Refusing(RefusalKind::Prohibited, message));
     }
     gateway::remove(server);
     process.stop();

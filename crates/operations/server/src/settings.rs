@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use strongroom_aws::storage::StorageLocation;
-use strongroom_provisioner::directory::{HostDir, HsmDescription};
-use strongroom_provisioner::driver::server_protocol::{PORT_MONITORING, ServerClaim};
-use strongroom_provisioner::seal::SealSetting;
+use strongroom_description::HsmDescription;
+use strongroom_protocols::server::{PORT_MONITORING, ServerClaim};
+use strongroom_provisioner::directory::HostDir;
+use strongroom_seal_providers::SealSetting;
 
 /// The audit archive's directory in the backups' destination, unless `--audit-to` names another.
 pub(crate) const AUDIT_BELOW_BACKUPS: &str = "audit";

@@ -6,10 +6,12 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use strongroom_description::{GatewayKind, HsmDescription};
 use strongroom_provisioner::admin::AdminClient;
-use strongroom_provisioner::directory::{GatewayKind, HostDir, HsmDescription};
+use strongroom_provisioner::directory::HostDir;
 use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Error, Result, usage};
+use strongroom_wire::refusal::RefusalKind;
 
 use crate::audit_archive::AuditSchedule;
 use crate::backups::BackupState;
@@ -113,7 +115,7 @@ impl ServerSupervisor {
         AdminClient::connect(&self.host_dir, &self.hsm(claimed), CONNECT_TIMEOUT).map_err(|error| {
             let health = lock(&self.health);
             match (health.failure(ServerTask::Hsm), health.problem(ServerTask::Hsm)) {
-                (Some(failure), _) => Error::Failed(failure.clone()),
+                (Some(failure), _) => Error::Refusing(RefusalKind::HsmStart, failure.clone()),
                 (None, Some(crash)) => Error::Failed(format!("{error}; {crash}")),
                 (None, None) => error,
             }

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use strongroom_client::config::{Config, ConnectTarget};
 use strongroom_files::text;
+use strongroom_kit::RecoveryKit;
 use strongroom_owner::OwnerSession;
-use strongroom_owner::directory::{self, RefreshOutcome};
+use strongroom_owner::directory;
+use strongroom_planner::membership::RefreshOutcome;
 use strongroom_provisioner::directory::{ClusterDir, OwnerDir, Region, copies, read_file};
 use strongroom_provisioner::driver::DeploymentMode;
-use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
 use super::prompts::{ClaimOptions, TerminalPrompts};
@@ -131,16 +132,16 @@ impl KitOptions {
         is_needed: bool,
         prompts: &TerminalPrompts,
     ) -> Result<Target> {
-        Ok(self.open_and_refresh(region, is_needed, prompts)?.0)
+        Ok(self.open_and_refresh(region, (is_needed, false), prompts)?.0)
     }
 
     fn open_and_refresh(
         &self,
         region: Region,
-        is_needed: bool,
+        (is_needed, is_dry_run): (bool, bool),
         prompts: &TerminalPrompts,
     ) -> Result<(Target, RefreshOutcome)> {
-        let owner_dir = OwnerDir::new(&region);
+        let owner_dir = OwnerDir::new(&region).with_dry_run(is_dry_run);
         let file = self.file(&owner_dir);
         if (self.named_file().is_some() || file.exists()) && region.find()?.is_none() {
             let session = directory::open_kit(&owner_dir, &file, prompts)?;
@@ -152,6 +153,12 @@ impl KitOptions {
             return Ok((Target::Owner(session.into()), RefreshOutcome::Confirmed));
         }
         if region.deployment() != DeploymentMode::Servers {
+            if is_dry_run {
+                bail!(
+                    "--dry-run is only for a cluster of servers, and {} is not the directory of one",
+                    region.dir().display()
+                );
+            }
             copies::check(&region)?;
             return Ok((Target::Region(region), RefreshOutcome::Confirmed));
         }
@@ -162,6 +169,14 @@ impl KitOptions {
         let session = directory::open_kit(&owner_dir, &file, prompts)?;
         directory::refresh(&session.dir).map(|outcome| (Target::Owner(session.into()), outcome))
     }
+}
+
+/// The option of the commands that are planned.
+#[derive(Args, Clone, Copy, Default)]
+pub(crate) struct PlanOptions {
+    /// For a cluster of servers: print the steps, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
 }
 
 /// The directory of a region, or of a cluster of servers.
@@ -188,6 +203,11 @@ impl ClusterOptions {
         is_known.then(|| region.lock_for_changes(&super::progress())).transpose()
     }
 
+    /// The same, unless it is a dry run.
+    pub(crate) fn lock_for_plan(&self, plan: PlanOptions) -> Result<Option<std::fs::File>> {
+        if plan.dry_run { Ok(None) } else { self.lock_for_changes() }
+    }
+
     /// For a command that needs the kit of a cluster of servers.
     pub(crate) fn open_as_owner(&self, prompts: &TerminalPrompts) -> Result<Target> {
         self.kit.open(self.region.non_server_region()?, true, prompts)
@@ -197,17 +217,31 @@ impl ClusterOptions {
     pub(crate) fn open_for_changes(
         &self,
         needs_kit: bool,
+        plan: PlanOptions,
         prompts: &TerminalPrompts,
     ) -> Result<Target> {
-        match self.kit.open_and_refresh(self.region.non_server_region()?, needs_kit, prompts)? {
-            (_, RefreshOutcome::Outdated(problem)) => Err(Error::Usage(problem)),
+        match self.kit.open_and_refresh(
+            self.region.non_server_region()?,
+            (needs_kit, plan.dry_run),
+            prompts,
+        )? {
+            (_, RefreshOutcome::Outdated(refusal)) => Err(Error::Plan(refusal)),
             (target, _) => Ok(target),
         }
     }
 
     /// For a command that is only for the owner of servers.
     pub(crate) fn open_session(&self, prompts: &TerminalPrompts) -> Result<OwnerSession> {
-        match self.open_for_changes(true, prompts)? {
+        self.open_planned_session(PlanOptions::default(), prompts)
+    }
+
+    /// The same for one that may be a dry run.
+    pub(crate) fn open_planned_session(
+        &self,
+        plan: PlanOptions,
+        prompts: &TerminalPrompts,
+    ) -> Result<OwnerSession> {
+        match self.open_for_changes(true, plan, prompts)? {
             Target::Owner(session) => Ok(*session),
             other => Err(not_of_servers(other.dir())),
         }

@@ -7,9 +7,9 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use strongroom_console::OriginUrl;
+use strongroom_protocols::server::PORT_MONITORING;
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::Region;
-use strongroom_provisioner::driver::server_protocol::PORT_MONITORING;
 use strongroom_region::container::{self, health};
 use strongroom_region::libraries;
 

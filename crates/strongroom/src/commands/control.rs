@@ -11,10 +11,10 @@ use strongroom_diagnosis::inspector::RegionInspector;
 use strongroom_hsm::ParentLink;
 use strongroom_provisioner::directory::{copies, create_private_dir, relocation, volume};
 use strongroom_provisioner::driver::supervisor;
-use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Result};
 use strongroom_region::api::RegionApi;
 use strongroom_region::signals::catch_stop_signals;
+use strongroom_seal_providers::SealSetting;
 
 use super::print;
 use crate::commands::arguments::RegionOptions;

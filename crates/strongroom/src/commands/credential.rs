@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
 use serde_json::json;
+use strongroom_kit::KitHolders;
+use strongroom_kit::callers::{CallerRole, SHARED};
 use strongroom_owner::credentials;
 use strongroom_pki::calendar::extended_time;
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::OwnerDir;
-use strongroom_provisioner::kit::KitHolders;
-use strongroom_provisioner::kit::callers::{CallerRole, SHARED};
 use strongroom_wire::ownership::Ownership;
 
 use super::arguments::ClusterOptions;
@@ -80,7 +80,11 @@ pub(crate) fn run(command: CredentialCommand) -> Result {
         }
         CredentialCommand::Revoke { name, cluster } => {
             let (_lock, prompts) = (cluster.lock_for_changes()?, cluster.prompts());
-            credentials::revoke(&cluster.open_session(&prompts)?, &name, &prompts, &progress())
+            credentials::revoke(
+                &cluster.open_session(&prompts)?,
+                &name,
+                super::gateway_records::environment(&prompts, &progress()),
+            )
         }
     }
 }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use strongroom_crypto::SecretBytes;
+use strongroom_kit::{KitHolders, share_path};
 use strongroom_owner::{OwnerSecret, ShareSource};
-use strongroom_provisioner::kit::{KitHolders, share_path};
 use strongroom_provisioner::{Result, bail};
 
 use super::prompts::read_secret;
@@ -32,10 +32,10 @@ impl HolderOptions {
     /// A forgotten option must not end the dual control of `original`.
     pub(super) fn checked(&self, original: &KitHolders) -> Result<KitHolders> {
         match self.threshold {
-            Some(threshold) => KitHolders::new(
+            Some(threshold) => Ok(KitHolders::new(
                 self.holder.iter().map(|(name, _)| name.clone()).collect(),
                 threshold,
-            ),
+            )?),
             None if self.no_holders || original.names.is_empty() => Ok(KitHolders::default()),
             None => bail!(
                 "the kit needs {original}: name the new one's with --holder and --threshold, or add --no-holders"

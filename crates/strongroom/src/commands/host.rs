@@ -8,8 +8,8 @@ use strongroom_host_agent::server::AgentSettings;
 use strongroom_host_agent::{enrolment, server, token};
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::{HostDir, Region};
-use strongroom_provisioner::seal::SealSetting;
 use strongroom_region::api::RegionApi;
+use strongroom_seal_providers::SealSetting;
 
 use super::{print, progress};
 use crate::commands::arguments::RegionOptions;

@@ -12,8 +12,8 @@ use strongroom_hsm::{
 use strongroom_provisioner::directory::markers;
 use strongroom_provisioner::driver::API_CLUSTER_ID_VARIABLE;
 use strongroom_provisioner::operations::temporary_cluster;
-use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Result, bail, usage};
+use strongroom_seal_providers::SealSetting;
 use strongroom_vault::Personality;
 
 use crate::commands::arguments::ModeArgument;

@@ -3,16 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use strongroom_client::Config;
 use strongroom_crypto::SecretBytes;
-use strongroom_kmip::KmipOwner;
-use strongroom_owner::rotation::{self, KmipAuthority};
+use strongroom_kit::{KitFile, RecoveryKit, protect_memory};
+use strongroom_owner::rotation;
 use strongroom_owner::{OwnerPrompts as _, OwnerSecret, OwnerSession, directory, kit_files};
-use strongroom_provisioner::kit::{KitFile, RecoveryKit, protect_memory};
 use strongroom_provisioner::{Error, Result, bail};
-use zeroize::Zeroizing;
 
-use super::arguments::ClusterOptions;
+use super::arguments::{ClusterOptions, PlanOptions};
+use super::gateway_records::environment;
 use super::holders::HolderOptions;
 use super::prompts::{TerminalPrompts, read_secret};
 use super::{print, progress};
@@ -37,13 +35,14 @@ pub(crate) enum KitCommand {
         #[command(flatten)]
         options: NewKitOptions,
     },
-    /// Replace the kit and all secrets of the cluster, while clients keep working
+    /// Replace the kit, the cluster's key and the gateways' passwords, while clients keep working
     ///
-    /// The old kit then adds no server, signs no key and opens no new backup. If it is interrupted, repeat it. Hand out
+    /// The old kit then adds no server, signs no key and opens no new backup. The command first lists the ways in that it
+    /// does not replace, such as servers' disks, admins and a security domain. If it is interrupted, repeat it. Hand out
     /// the new client files, and then run it with --finish and the new kit.
     Rotate {
         /// The new kit's file. Each share is written beside it, as FILE.NAME.share
-        #[arg(long, value_name = "FILE", required_unless_present = "finish")]
+        #[arg(long, value_name = "FILE", required_unless_present_any = ["finish", "dry_run"])]
         out: Option<PathBuf>,
         #[command(flatten)]
         options: NewKitOptions,
@@ -56,6 +55,8 @@ pub(crate) enum KitCommand {
         /// A file whose first line is the password of `admin`, who unlocks a gateway's user [default: ask, if it is needed]
         #[arg(long, value_name = "FILE")]
         admin_password_file: Option<PathBuf>,
+        #[command(flatten)]
+        plan: PlanOptions,
     },
 }
 
@@ -97,19 +98,20 @@ pub(crate) fn run(command: KitCommand) -> Result {
             Ok(())
         }
         KitCommand::Split { out, options } => split(&out, &options),
-        KitCommand::Rotate { out, options, yes, admin_password_file, .. } => {
-            let (cluster, _lock) = (&options.cluster, options.cluster.lock_for_changes()?);
-            let mut prompts = if out.is_some() { options.prompts() } else { cluster.prompts() };
+        KitCommand::Rotate { out, options, finish, yes, admin_password_file, plan } => {
+            let (cluster, _lock) = (&options.cluster, options.cluster.lock_for_plan(plan)?);
+            let mut prompts = if finish { cluster.prompts() } else { options.prompts() };
             (prompts.claim.yes, prompts.claim.admin_password_file) = (yes, admin_password_file);
-            let Some(out) = out else {
-                return rotation::finish::<KmipCa>(
-                    &cluster.open_session(&prompts)?,
-                    &prompts,
-                    &progress(),
+            let progress = progress();
+            let environment = environment(&prompts, &progress);
+            if finish {
+                return rotation::finish(
+                    &cluster.open_planned_session(plan, &prompts)?,
+                    environment,
                 );
-            };
-            let dir = cluster.owner_dir()?;
-            rotation::begin::<KmipCa>(&dir, (&cluster.kit.file(&dir), &out), &prompts, &progress())
+            }
+            let dir = cluster.owner_dir()?.with_dry_run(plan.dry_run);
+            rotation::begin(&dir, (&cluster.kit.file(&dir), out.as_deref()), environment)
         }
     }
 }
@@ -179,7 +181,7 @@ fn split(out: &Path, options: &NewKitOptions) -> Result {
         directory::is_of_former_kit(dir, &kit, &file)?;
         directory::refresh(&dir.as_owner(&kit)?)?;
     }
-    let kit = kit.held_by(holders);
+    let kit = kit.split_among(holders);
     kit_files::save(&kit, out, &prompts, &progress())?;
     let record = |session: OwnerSession| {
         session.record_command("split-kit").and_then(|()| session.record_holders())
@@ -193,24 +195,4 @@ fn split(out: &Path, options: &NewKitOptions) -> Result {
         "! This revokes nothing: the earlier kit and shares work until `strongroom kit rotate`. Destroy all their copies.",
     );
     Ok(())
-}
-
-pub(super) struct KmipCa(KmipOwner);
-
-impl KmipAuthority for KmipCa {
-    fn open(config: Config, pin: Zeroizing<String>) -> Result<Self> {
-        Ok(Self(KmipOwner::open(config, pin)?))
-    }
-
-    fn prepare(&self, rotation_id: &str) -> Result<bool> {
-        self.0.prepare_new_ca(rotation_id).map_err(Error::other)
-    }
-
-    fn activate(&self) -> Result {
-        self.0.activate_new_ca().map_err(Error::other)
-    }
-
-    fn certificates(&self) -> Result<String> {
-        self.0.ca_certificate().map_err(Error::other)
-    }
 }

@@ -8,9 +8,10 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use strongroom_description::GatewayKind;
 use strongroom_kmip::{BoundGateway, ClientInfo, Config, KmipOwner, ServerIdentity};
 use strongroom_pki::calendar::extended_time;
-use strongroom_provisioner::directory::{GatewayKind, Region};
+use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::{Error, Result, bail};
 
 use self::add_client::AddOptions;

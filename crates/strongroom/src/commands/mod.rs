@@ -12,6 +12,7 @@ mod control;
 mod credential;
 mod doctor;
 mod gateway;
+mod gateway_records;
 mod help;
 mod holders;
 mod host;
@@ -43,11 +44,11 @@ use std::process::ExitCode;
 use clap::{FromArgMatches as _, Parser, Subcommand};
 use strongroom_provisioner::directory::{Region, clusters, copies};
 use strongroom_provisioner::operations::{accept_loss, confirm_clock, remove, temporary_cluster};
-use strongroom_provisioner::seal::SealSetting;
-use strongroom_provisioner::{Progress, Result};
+use strongroom_provisioner::{Error, Progress, Result};
 use strongroom_region::{down, first_use, upgrade};
+use strongroom_seal_providers::SealSetting;
 
-use crate::commands::arguments::{ClusterOptions, RegionOptions, Target};
+use crate::commands::arguments::{ClusterOptions, PlanOptions, RegionOptions, Target};
 
 /// Strongroom, an open CloudHSM
 #[derive(Parser)]
@@ -108,6 +109,8 @@ pub(crate) enum Command {
         /// With --raise: restart nothing, and raise only the directory's own cluster. For servers that Kubernetes has upgraded
         #[arg(long, requires = "raise")]
         no_restart: bool,
+        #[command(flatten)]
+        plan: PlanOptions,
     },
     /// Replace a failed HSM or server. The new one gets the keys from the others
     Replace(servers::ReplaceOptions),
@@ -239,16 +242,23 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::Status { region, json, digest, ready } => {
             return status::run(region.open()?.dir(), json, digest, ready);
         }
-        Command::Upgrade { region, no_restart: true, .. } => {
-            upgrade::raise_without_restart(region.open()?.dir(), progress)
-        }
-        Command::Upgrade { region, raise, .. } => {
-            match region.open_for_changes(false, &region.prompts())? {
-                Target::Region(region) => upgrade::run(&region, raise, progress),
-                Target::Servers(dir) => strongroom_owner::upgrade::run(&dir, raise, progress),
-                Target::Owner(session) => {
-                    strongroom_owner::upgrade::run(&session.dir, raise, progress)
-                }
+        Command::Upgrade {
+            region, no_restart: true, plan: PlanOptions { dry_run: false }, ..
+        } => upgrade::raise_without_restart(region.open()?.dir(), progress),
+        Command::Upgrade { region, raise, no_restart, plan } => {
+            let prompts = region.prompts();
+            let run = |dir| {
+                strongroom_owner::upgrade::run(
+                    dir,
+                    !no_restart,
+                    raise,
+                    gateway_records::environment(&prompts, progress),
+                )
+            };
+            match &region.open_for_changes(false, plan, &prompts)? {
+                Target::Region(region) => upgrade::run(region, raise, progress),
+                Target::Servers(dir) => run(dir),
+                Target::Owner(session) => run(&session.dir),
             }
         }
         Command::Replace(options) => servers::replace(&options),
@@ -291,7 +301,8 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::Kmip(options) => kmip::run(&options),
         Command::Host(command) => host::run(command),
         Command::SealHelper { seal, cluster_id } => {
-            strongroom_provisioner::seal::helper::run(&seal, &cluster_id)
+            strongroom_seal_providers::helper::run(&seal, &cluster_id)
+                .map_err(Error::io("cannot reply to the HSM"))
         }
         Command::DrillCleaner { dir } => temporary_cluster::clean_up_after_parent(&dir),
         Command::FirstUse { dir } => first_use::run(&Region::at(&dir), up::LIBRARIES, progress),

@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use strongroom_crypto::SecretBytes;
+use strongroom_description::ServerLocation;
 use strongroom_files::text;
 use strongroom_hsm::ask_secret;
+use strongroom_kit::KitHolders;
 use strongroom_owner::{OwnerPrompts, OwnerSecret, ShareSource};
-use strongroom_provisioner::directory::{ServerLocation, read_file};
-use strongroom_provisioner::driver::server_protocol::ClaimToken;
-use strongroom_provisioner::kit::KitHolders;
+use strongroom_protocols::server::ClaimToken;
+use strongroom_provisioner::directory::read_file;
 use strongroom_provisioner::{Error, Result, bail, usage};
 use strongroom_wire::limits::{PASSWORD_CHARS_MAX, PASSWORD_CHARS_MIN};
 
@@ -248,6 +249,10 @@ impl OwnerPrompts for TerminalPrompts {
 
     fn confirm(&self, question: &str) -> Result {
         self.ask_yes_or_no(question, "--yes")
+    }
+
+    fn confirm_on_terminal(&self, question: &str) -> Result {
+        if std::io::stdin().is_terminal() { self.confirm(question) } else { Ok(()) }
     }
 }
 

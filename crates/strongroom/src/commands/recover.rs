@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use strongroom_owner::{OwnerPrompts as _, members, recovery_checks};
+use strongroom_owner::{OwnerPrompts as _, recovery};
 use strongroom_provisioner::Result;
 use strongroom_provisioner::operations::recover::{self, RecoveryRequest};
 
+use super::gateway_records::environment;
 use super::progress;
 use crate::commands::arguments::ClusterOptions;
 
@@ -48,11 +49,11 @@ pub(crate) fn run(options: &RecoverOptions) -> Result {
         confirm: &|question| prompts.confirm(question),
     };
     if let Some(owner_dir) = target.servers() {
-        recovery_checks::run(owner_dir, &progress)?;
+        recovery::check(owner_dir, &progress)?;
     }
     let survivors = recover::run(target.dir(), &request, &progress)?;
     if let Some(session) = target.session() {
-        members::keep_survivors(session, &survivors, &prompts, &progress)?;
+        recovery::keep_survivors(session, &survivors, environment(&prompts, &progress))?;
     }
     Ok(())
 }

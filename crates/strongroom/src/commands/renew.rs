@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use strongroom_owner::{gateways, members, reclaim};
+use strongroom_owner::reclaim;
+use strongroom_planner::{Command, Reclaim};
 use strongroom_provisioner::operations::renew::{self, RenewalSource};
 use strongroom_provisioner::{Result, bail, certificates};
 
+use super::gateway_records::environment;
 use super::progress;
-use crate::commands::arguments::ClusterOptions;
+use crate::commands::arguments::{ClusterOptions, PlanOptions};
 
 #[derive(Args)]
 pub(crate) struct RenewOptions {
@@ -37,22 +39,26 @@ pub(crate) struct RenewOptions {
     /// The sequence that such a client demands, from its error message. You need it only after a wrong clock
     #[arg(long, value_name = "SEQUENCE", requires = "reclaim")]
     above: Option<u64>,
+    #[command(flatten)]
+    plan: PlanOptions,
 }
 
 pub(crate) fn run(options: &RenewOptions) -> Result {
-    let _lock = options.region.lock_for_changes()?;
+    let _lock = options.region.lock_for_plan(options.plan)?;
     let mut prompts = options.region.prompts();
     prompts.claim.admin_password_file.clone_from(&options.admin_password_file);
-    let target = options.region.open_for_changes(true, &prompts)?;
+    let target = options.region.open_for_changes(true, options.plan, &prompts)?;
     match (target.session(), options.key.is_some() || !options.certificate.is_empty()) {
         (Some(session), false) => {
-            let progress = progress();
-            if options.reclaim {
-                reclaim::run(session, options.above, &progress)?;
-            }
-            members::renew(session, &prompts, &progress)?;
-            strongroom_owner::rotation::refresh_kmip_ca::<super::kit::KmipCa>(session)?;
-            return gateways::restart_failed(session, &progress);
+            reclaim::check_above(options.above)?;
+            let command =
+                Command::Renew(options.reclaim.then_some(Reclaim { above: options.above }));
+            return strongroom_owner::run(
+                &session.dir,
+                Some(session),
+                command,
+                environment(&prompts, &progress()),
+            );
         }
         (Some(_), true) => bail!(
             "the recovery kit signs for a cluster of servers: leave --key and --certificate out"

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use strongroom_hsm::{PassphraseSource, SealConfig};
 use strongroom_provisioner::directory::Region;
-use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Result, usage};
+use strongroom_seal_providers::SealSetting;
 
 use super::print;
 

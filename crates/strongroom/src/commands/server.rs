@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use strongroom_provisioner::directory::ServerLocation;
-use strongroom_provisioner::seal::SealSetting;
+use strongroom_description::ServerLocation;
 use strongroom_provisioner::{Error, Result};
 use strongroom_region::signals::catch_stop_signals;
+use strongroom_seal_providers::SealSetting;
 use strongroom_server::setup::SERVICE_DIR;
 use strongroom_server::{ServerSettings, StorageLocation};
 use strongroom_wire::PORT_SUPERVISOR;

@@ -3,25 +3,22 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use strongroom_client::Config;
-use strongroom_kms::AccountOwner;
-use strongroom_owner::gateways::{KmsAccount, KmsAccountSettings, KmsAccountStore};
+use strongroom_description::{GatewayKind, ServerLocation};
+use strongroom_files::escape::shell_quote;
+use strongroom_kit::KitFile;
+use strongroom_owner::gateways::{KmsAccount, KmsAccountSettings};
 use strongroom_owner::init::{self, InitSettings, NewClusterSettings};
-use strongroom_owner::members;
 use strongroom_owner::restore::{self, CopySettings, RestoreSettings};
-use strongroom_provisioner::directory::{
-    GatewayKind, OwnerDir, ServerLocation, shell_quote, volume,
-};
+use strongroom_planner::Command;
+use strongroom_provisioner::directory::{OwnerDir, volume};
 use strongroom_provisioner::driver::OperatorCommands;
-use strongroom_provisioner::kit::KitFile;
-use strongroom_provisioner::operations::remove;
-use strongroom_provisioner::{Error, Progress, Result, bail};
+use strongroom_provisioner::{Progress, Result, bail};
 use strongroom_region::control;
 use strongroom_region::removal::{self, RemovalKind};
 use strongroom_server::StorageLocation;
-use zeroize::Zeroizing;
 
-use super::arguments::{ClusterOptions, KitOptions, ModeArgument, Target};
+use super::arguments::{ClusterOptions, KitOptions, ModeArgument, PlanOptions};
+use super::gateway_records::environment;
 use super::progress;
 use super::prompts::{ClaimOptions, TerminalPrompts};
 
@@ -56,6 +53,8 @@ pub(crate) struct NewClusterOptions {
     /// Pin the cluster's key in client.json. That is stricter, but each client needs a new file when a server is lost
     #[arg(long)]
     pin: bool,
+    #[command(flatten)]
+    plan: PlanOptions,
 }
 
 #[derive(Args)]
@@ -124,6 +123,8 @@ pub(crate) struct AddOptions {
     cluster: ClusterOptions,
     #[command(flatten)]
     claim: ClaimOptions,
+    #[command(flatten)]
+    plan: PlanOptions,
 }
 
 #[derive(Args)]
@@ -141,6 +142,8 @@ pub(crate) struct ReplaceOptions {
     /// Don't trust OLD, even if it responds. The cluster gets a new key, and the gateways new passwords
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    plan: PlanOptions,
 }
 
 #[derive(Args)]
@@ -157,6 +160,8 @@ pub(crate) struct LeaveOptions {
     /// [default: ask, if it is needed]
     #[arg(long, value_name = "FILE")]
     admin_password_file: Option<PathBuf>,
+    #[command(flatten)]
+    plan: PlanOptions,
 }
 
 impl NewClusterOptions {
@@ -167,7 +172,7 @@ impl NewClusterOptions {
     }
 
     fn settings(&self) -> (OwnerDir, NewClusterSettings) {
-        let region = OwnerDir::at(&self.dir);
+        let region = OwnerDir::at(&self.dir).with_dry_run(self.plan.dry_run);
         let settings = NewClusterSettings {
             servers: self.servers.clone(),
             kit_file: self.kit.file(&region),
@@ -185,23 +190,6 @@ impl NewClusterOptions {
     }
 }
 
-/// The KMS account in the gateway's records.
-struct GatewayAccountStore;
-
-impl KmsAccountStore for GatewayAccountStore {
-    fn create(&self, config: Config, pin: Zeroizing<String>, account: &KmsAccount) -> Result {
-        AccountOwner::open(config, pin)?
-            .init(&account.id, &account.region)
-            .map(drop)
-            .map_err(Error::other)
-    }
-
-    fn read(&self, config: Config, pin: Zeroizing<String>) -> Result<KmsAccount> {
-        let (id, region) = AccountOwner::open(config, pin)?.identity().map_err(Error::other)?;
-        Ok(KmsAccount { id, region })
-    }
-}
-
 pub(crate) fn init(options: InitOptions) -> Result {
     let (region, cluster) = options.cluster.settings();
     let mut prompts = options.cluster.prompts();
@@ -215,11 +203,10 @@ pub(crate) fn init(options: InitOptions) -> Result {
                 id: control::ACCOUNT.to_owned(),
                 region: control::REGION.to_owned(),
             },
-            store: Box::new(GatewayAccountStore),
         },
     };
     let progress = progress();
-    volume::prepare(region.dir())?;
+    prepare_volume(&region)?;
     if options.once && init::is_marked_done(&region) {
         strongroom_owner::options::check_finished(&region, &cluster, &settings)?;
         progress.line(format_args!(
@@ -231,7 +218,10 @@ pub(crate) fn init(options: InitOptions) -> Result {
     if options.once {
         init::wait_for_servers(&cluster.servers, &progress);
     }
-    init::run(&region, &cluster, &settings, &prompts, &progress)?;
+    init::run(&region, &cluster, &settings, environment(&prompts, &progress))?;
+    if region.is_dry_run() {
+        return Ok(());
+    }
     if options.once {
         init::mark_done(&region)?;
     }
@@ -266,8 +256,11 @@ pub(crate) fn restore(options: RestoreOptions) -> Result {
         }),
     };
     let progress = progress();
-    volume::prepare(region.dir())?;
-    restore::run(&region, &cluster, &settings, &prompts, &progress)?;
+    prepare_volume(&region)?;
+    restore::run(&region, &cluster, &settings, environment(&prompts, &progress))?;
+    if region.is_dry_run() {
+        return Ok(());
+    }
     if !options.copy && region.description()?.kmip.is_some_and(|kmip| kmip.names.is_empty()) {
         progress.step(format_args!(
             "! the KMIP gateways have only their servers' names. If the old ones had a --kmip-name, clients may refuse \
@@ -278,24 +271,31 @@ pub(crate) fn restore(options: RestoreOptions) -> Result {
 }
 
 pub(crate) fn add(options: &AddOptions) -> Result {
-    let _lock = options.cluster.lock_for_changes()?;
+    let _lock = options.cluster.lock_for_plan(options.plan)?;
     let prompts = options.cluster.kit.prompts(&options.claim);
-    let target = options.cluster.open_for_changes(true, &prompts)?;
+    let target = options.cluster.open_for_changes(true, options.plan, &prompts)?;
     let Some(session) = target.session() else {
         target.dir().description()?;
         bail!("this region has no servers; {}", OperatorCommands::of(target.dir()).add_hsms());
     };
-    members::add(session, &options.servers, &prompts, &progress())
+    let command = Command::Add(options.servers.clone());
+    strongroom_owner::run(&session.dir, Some(session), command, environment(&prompts, &progress()))
 }
 
 pub(crate) fn replace(options: &ReplaceOptions) -> Result {
-    let _lock = options.cluster.lock_for_changes()?;
+    let _lock = options.cluster.lock_for_plan(options.plan)?;
     let prompts = options.cluster.kit.prompts(&options.claim);
-    let target = options.cluster.open_for_changes(true, &prompts)?;
+    let target = options.cluster.open_for_changes(true, options.plan, &prompts)?;
     let (old, force) = (&options.old, options.force);
     match (target.session(), &options.new) {
         (Some(session), new) => {
-            members::replace(session, (old, new.as_ref()), force, &prompts, &progress())
+            let command = Command::Replace { old: old.clone(), new: new.clone(), force };
+            strongroom_owner::run(
+                &session.dir,
+                Some(session),
+                command,
+                environment(&prompts, &progress()),
+            )
         }
         (None, Some(new)) => bail!(
             "{} is not the directory of a cluster of servers, so leave {new} out",
@@ -306,20 +306,21 @@ pub(crate) fn replace(options: &ReplaceOptions) -> Result {
 }
 
 pub(crate) fn leave(options: &LeaveOptions) -> Result {
-    let _lock = options.cluster.lock_for_changes()?;
+    let _lock = options.cluster.lock_for_plan(options.plan)?;
     let mut prompts = options.cluster.prompts();
     prompts.claim.admin_password_file.clone_from(&options.admin_password_file);
     let (hsm, force) = (&options.hsm, options.force);
-    let target = options.cluster.open_for_changes(force, &prompts)?;
+    let target = options.cluster.open_for_changes(force, options.plan, &prompts)?;
     let progress = progress();
-    match target {
-        Target::Region(region) => removal::run(&region, hsm, RemovalKind::Leave, force, &progress),
-        Target::Servers(dir) => remove::leave(&dir, hsm, force, None, &progress),
-        Target::Owner(session) => {
-            remove::leave(&session.dir, hsm, force, Some(&session.kit), &progress)?;
-            members::update_gateways(&session, &prompts, &progress)
-        }
-    }
+    let Some(dir) = target.servers() else {
+        return removal::run(target.dir(), hsm, RemovalKind::Leave, force, &progress);
+    };
+    let command = Command::Leave { hsm: hsm.clone(), force };
+    strongroom_owner::run(dir, target.session(), command, environment(&prompts, &progress))
+}
+
+fn prepare_volume(dir: &OwnerDir) -> Result {
+    if dir.is_dry_run() { Ok(()) } else { volume::prepare(dir.dir()) }
 }
 
 fn print_next_steps(

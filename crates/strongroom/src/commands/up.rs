@@ -4,13 +4,14 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Args;
+use strongroom_files::escape::shell_quote;
 use strongroom_provisioner::Result;
-use strongroom_provisioner::directory::{ClusterDir, shell_quote, volume};
-use strongroom_provisioner::seal::SealSetting;
+use strongroom_provisioner::directory::{ClusterDir, volume};
 use strongroom_region::identity::RegionIdentity;
 use strongroom_region::layout::HsmLayout;
 use strongroom_region::libraries::EmbeddedLibraries;
 use strongroom_region::up::UpSettings;
+use strongroom_seal_providers::SealSetting;
 
 use super::{print, progress};
 use crate::commands::arguments::{ModeArgument, RegionOptions};

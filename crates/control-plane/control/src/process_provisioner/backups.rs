@@ -11,9 +11,9 @@ use strongroom_seal::write_atomically;
 use strongroom_wire::admin::HsmState;
 
 use super::{ProcessProvisioner, TaskResult, final_if_refused};
-use strongroom_provisioner::admin::state_text;
 use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::{Error, driver};
+use strongroom_wire::refusal::RefusalKind;
 
 impl BackupOperations for ProcessProvisioner {
     fn back_up(&self, cluster_id: &str, file: &Path) -> TaskResult<()> {
@@ -24,7 +24,9 @@ impl BackupOperations for ProcessProvisioner {
             || cluster_dir.deployment() != DeploymentMode::ControlPlane;
         let fleet = is_allowed && cluster_dir.description()?.backup_key_dir.is_some();
         hsm.back_up(file, fleet).map_err(|error| match error {
-            Error::NoBackupRecipient(message) => ProvisionError::NoBackupKey(message),
+            Error::Refused(RefusalKind::NoBackupRecipient, message) => {
+                ProvisionError::NoBackupKey(message)
+            }
             Error::File { .. } => ProvisionError::Storage(error.to_string()),
             other => final_if_refused(other),
         })
@@ -79,7 +81,7 @@ impl BackupOperations for ProcessProvisioner {
         }
         match status.state() {
             HsmState::Serving => Ok(()),
-            state => Err(ProvisionError::Transient(state_text(state).to_owned())),
+            state => Err(ProvisionError::Transient(state.description().to_owned())),
         }
     }
 }

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use crate::PlacementConstraints;
 
+use strongroom_protocols::agent::{AgentRequest, HostCapacity};
 use strongroom_provisioner::Result;
-use strongroom_provisioner::driver::agent_protocol::{AgentRequest, HostCapacity};
 use strongroom_provisioner::driver::{EnrolledHost, HostRegistry};
 
 const TICK: Duration = Duration::from_secs(1);

@@ -20,25 +20,25 @@ use crate::{
 };
 use rcgen::PublicKeyData as _;
 use strongroom_hsm::check_owner_certificates;
-use strongroom_provisioner::certificates::csr::ClusterRequest;
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{HsmState, SetQuota, StatusReply};
 use strongroom_wire::message::ClusterPhase;
 
 use self::host_watch::{HostWatch, place_on};
 use crate::provisioner::ClusterProblems;
-use strongroom_provisioner::admin::{AdminClient, impairment, state_text};
+use strongroom_description::{ClusterDescription, HsmDescription, PendingRemoval};
+use strongroom_kit::csr::ClusterRequest;
+use strongroom_provisioner::admin::{AdminClient, impairment};
 use strongroom_provisioner::directory::{
-    ClusterDescription, ClusterDir, HsmDescription, PendingRemoval, Region, addresses, clusters,
-    create_private_dir, markers,
+    ClusterDir, Region, addresses, clusters, create_private_dir, markers,
 };
 use strongroom_provisioner::driver::host_backup_key::RegionBackupKey;
 use strongroom_provisioner::driver::{
     AgentClient, EnrolledHost, HostRegistry, StartOutcome, supervisor,
 };
 use strongroom_provisioner::reconcile::Reconciler;
-use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Progress, Result, certificates, driver};
+use strongroom_seal_providers::SealSetting;
 
 /// Ten times the longest silence of a running member.
 const RECENT_CONTACT_MS: u64 = 10_000;
@@ -74,7 +74,7 @@ impl From<Error> for ProvisionError {
 /// Only an HSM's own refusal is final. Other errors may pass.
 fn final_if_refused(error: Error) -> ProvisionError {
     match error {
-        Error::Refused(message) => ProvisionError::Refused(message),
+        Error::Refused(_, message) => ProvisionError::Refused(message),
         other => ProvisionError::Transient(other.to_string()),
     }
 }
@@ -190,7 +190,7 @@ impl ProcessProvisioner {
         })?;
         match driver::status(cluster_dir, hsm) {
             Ok(status) if status.state() == HsmState::Serving => Ok(()),
-            Ok(status) => Err(ProvisionError::Transient(state_text(status.state()).to_owned())),
+            Ok(status) => Err(ProvisionError::Transient(status.state().description().to_owned())),
             // The error of another start names the cause.
             Err(e) => self.start(cluster_dir, description, hsm).and(Err(e.into())),
         }
@@ -263,7 +263,7 @@ impl ProcessProvisioner {
                     why = ProvisionError::Transient(format!(
                         "{} is {}",
                         hsm.hsm_id,
-                        state_text(status.state())
+                        status.state().description()
                     ));
                 }
                 Err(e) => why = e.into(),
@@ -372,7 +372,7 @@ impl Provisioner for ProcessProvisioner {
                 state => {
                     // After `down`, the tasks that restart the others wait behind this one.
                     let _ = self.restart_all(&cluster_dir, cluster_id);
-                    return Err(ProvisionError::Transient(state_text(state).to_owned()));
+                    return Err(ProvisionError::Transient(state.description().to_owned()));
                 }
             },
             // Force the removal only if it does not start again.
@@ -495,7 +495,7 @@ impl Provisioner for ProcessProvisioner {
                         HsmState::Retired | HsmState::Waiting => HsmHealth::Lost(format!(
                             "{} is {}",
                             hsm.hsm_id,
-                            state_text(status.state())
+                            status.state().description()
                         )),
                         _ => impairment(&cluster_dir, &status)
                             .map_or(HsmHealth::Healthy, HsmHealth::Impaired),

@@ -7,9 +7,8 @@ use crate::ProvisionError;
 use strongroom_wire::admin::StatusReply;
 
 use super::{ProcessProvisioner, TaskResult};
-use strongroom_provisioner::directory::{
-    ClusterDescription, ClusterDir, HsmDescription, Region, clusters,
-};
+use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_provisioner::directory::{ClusterDir, Region, clusters};
 use strongroom_provisioner::reconcile::members;
 use strongroom_provisioner::{Result, driver};
 

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
 use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
-use strongroom_provisioner::directory::volume;
 use strongroom_provisioner::{Error, Result};
 
 const FAILED: &str = "cannot supervise the container's command";
@@ -20,7 +19,7 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Whether this is the first process of the image's container.
 pub fn is_first_process() -> bool {
-    getpid().is_init() && volume::is_in_container()
+    getpid().is_init() && strongroom_hsm::is_in_container()
 }
 
 /// Runs this program again, and returns its exit code. For a service, a stop on request is a success even if it comes

@@ -2,9 +2,10 @@
 
 use std::net::SocketAddr;
 
-use strongroom_provisioner::directory::{ClusterDescription, ClusterDir, GatewayKind, write_json};
+use strongroom_description::{ClusterDescription, GatewayKind};
+use strongroom_protocols::server::{PORT_KMIP, PORT_KMIP_METRICS};
+use strongroom_provisioner::directory::{ClusterDir, write_json};
 use strongroom_provisioner::driver::GatewayListeners;
-use strongroom_provisioner::driver::server_protocol::{PORT_KMIP, PORT_KMIP_METRICS};
 use strongroom_provisioner::{Error, Progress, Result, usage};
 
 use super::LocalGateway;

@@ -3,12 +3,11 @@
 use std::net::{IpAddr, SocketAddr};
 
 use strongroom_control::RegionAccess;
+use strongroom_description::{ClusterDescription, GatewayKind};
 use strongroom_kms::AccountOwner;
-use strongroom_provisioner::directory::{
-    ClusterDescription, ClusterDir, GatewayKind, KeyFiles, OwnerDir, Region, write_json,
-};
+use strongroom_protocols::server::PORT_GATEWAY;
+use strongroom_provisioner::directory::{ClusterDir, KeyFiles, OwnerDir, Region, write_json};
 use strongroom_provisioner::driver::GatewayListeners;
-use strongroom_provisioner::driver::server_protocol::PORT_GATEWAY;
 use strongroom_provisioner::reconcile::{client_config, members};
 use strongroom_provisioner::{Error, Progress, Result, certificates, usage};
 

@@ -14,9 +14,10 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use strongroom_description::GatewayKind;
 use strongroom_hsm::LogDestination;
 use strongroom_provisioner::directory::{
-    ClusterDir, GatewayKind, Login, StoredSecret, create_private_dir, read_json, write_json,
+    ClusterDir, Login, StoredSecret, create_private_dir, read_json, write_json,
 };
 use strongroom_provisioner::driver::{GatewayDirectory, GatewayListeners, GatewayLogin};
 use strongroom_provisioner::reconcile::users;

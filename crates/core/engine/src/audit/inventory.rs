@@ -14,9 +14,10 @@ use strongroom_vault::limits::LOGIN_FAILURES_MAX;
 use strongroom_vault::quorum::Service;
 use strongroom_vault::{AttributeFlags, Handle, JoinPolicy, Object, State, UserId};
 use strongroom_wire::message::BindingInfo;
-use strongroom_wire::ownership::Ownership;
+use strongroom_wire::ownership::{KitOrigin, Ownership};
 
 use crate::audit::reading::refused;
+use crate::cluster::access::servers_from_before;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::keys::objects::VisibleObject;
@@ -157,14 +158,26 @@ fn cluster(state: &State) -> ClusterInventory {
 }
 
 fn owners(state: &State) -> Option<OwnerInventory> {
-    let Ownership { version, holders, threshold, credentials, .. } =
-        prost::Message::decode(state.ownership()).ok()?;
+    let ownership: Ownership = prost::Message::decode(state.ownership()).ok()?;
+    let has_only_these_holders = match ownership.kit_origin() {
+        KitOrigin::Unknown => None,
+        origin => Some(origin == KitOrigin::Original),
+    };
+    let earlier_disks = ownership.rotation.as_ref().map(|it| servers_from_before(state, it));
+    let Ownership { version, holders, threshold, credentials, .. } = ownership;
     let entries = credentials.into_iter().map(|it| CredentialEntry {
         name: it.name,
         role: it.role,
         expires: it.expires,
     });
-    (version > 0).then(|| OwnerInventory { holders, threshold, credentials: entries.collect() })
+    (version > 0).then(|| OwnerInventory {
+        holders,
+        threshold,
+        credentials: entries.collect(),
+        has_only_these_holders,
+        was_rotated: earlier_disks.is_some(),
+        earlier_disks: earlier_disks.unwrap_or_default(),
+    })
 }
 
 /// All but the algorithm; `None` for certificates and data.

@@ -78,7 +78,7 @@ impl Connection {
     ) -> Result<message::Outcome, Error> {
         let claim = LoginClaim { login, user: user.id, role: user.role, client_key, child: None };
         // A second factor approves `client_key`, so its holder must still prove that key.
-        self.opened_login = (!user.has_mfa()).then_some(claim);
+        self.request.opened_login = (!user.has_mfa()).then_some(claim);
         self.issue(claim)
     }
 

@@ -19,21 +19,18 @@ use crate::keys::rules;
 use crate::keys::rules::address_of;
 
 impl Connection {
-    /// Stores a request's approvals and key access.
+    /// Stores a request's approvals.
     pub(crate) fn take_approvals(
         &mut self,
         approvals: Vec<message::Approval>,
-        access: Option<KeyAccess>,
     ) -> Result<(), Error> {
-        self.approvals.clear();
-        self.access = access;
         let too_many = approvals.len() > limits::APPROVALS_MAX
             || (approvals.iter())
                 .any(|approval| approval.signatures.len() > limits::APPROVAL_SIGNATURES_MAX);
         if too_many {
             bail!("the request has too many approvals or signatures");
         }
-        self.approvals.extend(approvals.into_iter().map(|approval| {
+        self.request.approvals.extend(approvals.into_iter().map(|approval| {
             Approval {
                 approval_data: approval.approval_data,
                 signatures: (approval.signatures.into_iter())
@@ -50,8 +47,8 @@ impl Connection {
             key == Handle(0)
                 || quorum::named_by(&approval.approval_data).is_some_and(|(_, named)| named == key)
         };
-        let at = self.approvals.iter().position(of_key)?;
-        Some(self.approvals.remove(at))
+        let at = self.request.approvals.iter().position(of_key)?;
+        Some(self.request.approvals.remove(at))
     }
 
     /// Uses up the approval that came for a use of a key, before it is used. An admin's service has handle 0.
@@ -79,7 +76,9 @@ impl Connection {
 
     /// The request's access settings for new keys.
     pub(crate) fn new_access(&mut self) -> Result<Option<KeyPermissions>, Error> {
-        let Some(KeyAccess { shared_users, manage_quorum, use_quorum }) = self.access.take() else {
+        let Some(KeyAccess { shared_users, manage_quorum, use_quorum }) =
+            self.request.access.take()
+        else {
             return Ok(None);
         };
         self.require_cloudhsm("only CloudHSM clusters support shared keys")?;
@@ -168,7 +167,7 @@ impl Connection {
     }
 
     pub(crate) fn list_tokens(&mut self) -> Result<Outcome, Error> {
-        self.engine.read_barrier(self.header.seen)?;
+        self.engine.read_barrier(self.request.header.seen)?;
         // The state's clock stands still while nothing changes.
         let now = (self.engine.clock)();
         let tokens = self.read_state(|state| {
@@ -191,7 +190,7 @@ impl Connection {
     }
 
     pub(crate) fn quorum_values(&mut self) -> Result<Outcome, Error> {
-        self.engine.read_barrier(self.header.seen)?;
+        self.engine.read_barrier(self.request.header.seen)?;
         let (values, timeouts) =
             self.read_state(|state| (state.quorum_values(), state.token_timeouts()));
         let quorum::QuorumValues { user, quorum, cluster } = values;
@@ -294,7 +293,7 @@ impl Connection {
     }
 
     pub(crate) fn trust_anchors(&mut self) -> Result<Outcome, Error> {
-        self.engine.read_barrier(self.header.seen)?;
+        self.engine.read_barrier(self.request.header.seen)?;
         Ok(self.trust_anchors_of(|_| true))
     }
 

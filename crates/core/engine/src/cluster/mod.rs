@@ -1,5 +1,6 @@
 //! This HSM among the others: topology, policies, and contact with the majority.
 
+pub(crate) mod access;
 pub(crate) mod barrier;
 pub(crate) mod contact;
 pub(crate) mod governance;

@@ -41,7 +41,7 @@ impl Connection {
     /// The copy that this request made when it was sent before. Found without the object, which may
     /// be gone since.
     fn copied_before(&mut self) -> Result<Option<Handle>, Error> {
-        let sequence = self.header.sequence;
+        let sequence = self.request.header.sequence;
         if sequence == 0 {
             return Ok(None);
         }

@@ -53,8 +53,9 @@ impl Connection {
             &given,
         )?;
         draft.given.extend(empty_check_value);
-        self.header.short = !makes_parameters && !draft.meta.flags.contains(AttributeFlags::TOKEN);
-        if !self.header.short {
+        self.request.header.short =
+            !makes_parameters && !draft.meta.flags.contains(AttributeFlags::TOKEN);
+        if !self.request.header.short {
             self.leave_batch()?;
         }
         if let Some(made) = self.made_before(&[&draft.meta])? {
@@ -286,7 +287,7 @@ impl Connection {
         &mut self,
         metas: &[&ObjectMetadata],
     ) -> Result<Option<Vec<Handle>>, Error> {
-        let sequence = self.header.sequence;
+        let sequence = self.request.header.sequence;
         if sequence == 0 {
             return Ok(None);
         }
@@ -294,7 +295,7 @@ impl Connection {
             metas.iter().map(|meta| meta.flags.contains(AttributeFlags::TOKEN)).collect();
         let tokens = is_token.iter().filter(|token| **token).count();
         let other = || Error::arguments("another request already used this sequence number");
-        let retry_only = self.header.retry_only;
+        let retry_only = self.request.header.retry_only;
         let first_run = || if retry_only { Err(other()) } else { Ok(None) };
         let token = match tokens {
             0 => Vec::new(),
@@ -366,7 +367,7 @@ impl Connection {
                     Object { handle: Handle(0), id: ObjectId::default(), owner, version: 0, meta };
                 session.push(SessionObject {
                     object,
-                    session: self.header.session,
+                    session: self.request.header.session,
                     login: self.login_id(),
                     content,
                 });
@@ -376,7 +377,7 @@ impl Connection {
             true => None,
             false => self.new_access()?,
         };
-        let call = self.header;
+        let call = self.request.header;
         let store = &self.client()?.objects;
         let session = if session.is_empty() {
             Vec::new()

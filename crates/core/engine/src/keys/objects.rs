@@ -14,11 +14,12 @@ use strongroom_wire::message::{
 };
 use strongroom_wire::vendor::{CKA_STRONGROOM_DIGEST_INPUT, CKA_STRONGROOM_OWNER};
 
-use crate::connection::{Connection, RequestHeader};
+use crate::connection::Connection;
 use crate::error::{Error, bail};
 use crate::keys::create;
 use crate::keys::template;
 use crate::masking::content::ObjectContent;
+use crate::request::RequestHeader;
 use crate::sessions::objects::{ClientCopy, SessionObject};
 
 /// An object that the caller may see.
@@ -47,7 +48,7 @@ impl VisibleObject {
             Self::Token(object) => {
                 let domain = connection.read_state(State::masking_domain);
                 // The blob exists once the index that we saw is durable.
-                connection.engine.wait(connection.saw)?;
+                connection.engine.wait(connection.request.saw)?;
                 connection.engine.content(&domain, object)
             }
             Self::Session(session) => Ok(Arc::clone(&session.content)),
@@ -96,7 +97,7 @@ impl Connection {
             return Ok(found);
         }
         self.leave_batch()?;
-        self.engine.read_barrier(self.header.seen)?;
+        self.engine.read_barrier(self.request.header.seen)?;
         self.view(look)?.ok_or_else(|| Refusal::no_such_object().into())
     }
 
@@ -281,7 +282,7 @@ impl Connection {
         if !handle.is_session() && self.already_done()? {
             return Ok(());
         }
-        let RequestHeader { sequence, lowest_unanswered, .. } = self.header;
+        let RequestHeader { sequence, lowest_unanswered, .. } = self.request.header;
         let object = match self.object(handle) {
             Err(_) if handle.is_session() && self.client()?.objects.destroyed_by(sequence) => {
                 return Ok(());
@@ -309,7 +310,7 @@ impl Connection {
     /// C_CloseSession: "all session objects created by the session are destroyed" (PKCS#11 2.40,
     /// 5.6).
     pub(crate) fn close_session(&mut self) {
-        let session = self.header.session;
+        let session = self.request.header.session;
         if let Some(client) = &self.client {
             client.objects.destroy_where(|object| object.session == session);
         }

@@ -37,7 +37,7 @@ const SCHEDULES_AT_ONCE: usize = 16;
 impl Connection {
     /// Refuses the running request if a record that allowed it has changed.
     pub(crate) fn check_conditions(&mut self) -> Result<(), Error> {
-        let conditions = std::mem::take(&mut self.conditions);
+        let conditions = std::mem::take(&mut self.request.conditions);
         self.view(|state, who| {
             let owner = state.records_owner(who)?;
             Ok(conditions
@@ -60,7 +60,7 @@ impl Connection {
         let ReadRecords { prefix, after, parent, max, fresh } = request;
         self.raise_local_level()?;
         if *fresh {
-            self.engine.read_barrier(self.header.seen)?;
+            self.engine.read_barrier(self.request.header.seen)?;
         }
         let max = (*max as usize).clamp(1, FIND_HANDLES_MAX);
         let time_ms = (self.engine.clock)();
@@ -97,7 +97,7 @@ impl Connection {
             bail!("a transaction may change at most 16 records and create at most 4 keys");
         }
         let conditions =
-            self.conditions.drain(..).map(|it| (it.name, LogIndex(it.version))).collect();
+            self.request.conditions.drain(..).map(|it| (it.name, LogIndex(it.version))).collect();
         let puts: Vec<_> =
             puts.into_iter().map(|put| self.put_of(put)).collect::<Result<_, _>>()?;
         let has_deadline = |put: &RecordWrite| {

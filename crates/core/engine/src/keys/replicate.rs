@@ -183,7 +183,7 @@ impl Connection {
 
     /// Refuses a request without an approval, and names the cluster that needs one.
     fn require_approval(&self, service: Service, side: &str, option: &str) -> Result<(), Error> {
-        if !self.approvals.is_empty() {
+        if !self.request.approvals.is_empty() {
             return Ok(());
         }
         let Refusal { ckr, message } = service.lacking();

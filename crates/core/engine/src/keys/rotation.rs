@@ -36,7 +36,7 @@ impl Connection {
                 };
                 // The vault checks this again, and more.
                 self.may(&Action::Own(&object))?;
-                self.engine.wait(self.saw)?;
+                self.engine.wait(self.request.saw)?;
                 let keys = self.engine.successors(&object)?;
                 match self.change(Command::RotateKeys { keys })? {
                     Outcome::Created(made) => made,
@@ -81,7 +81,7 @@ impl Connection {
         let Ok(client) = self.client() else { return Vec::new() };
         let handle = client.objects.resolve(handle);
         // Include a version that another HSM has just made.
-        if handle.is_session() || self.engine.read_barrier(self.header.seen).is_err() {
+        if handle.is_session() || self.engine.read_barrier(self.request.header.seen).is_err() {
             return Vec::new();
         }
         self.read_state(|state| state.other_versions(handle).collect())

@@ -265,8 +265,9 @@ impl Connection {
             self.authorizations.get(handle, purpose.permission, index, session_changes)
         {
             check_key(purpose, &self.adapted(mechanism), &authorizations.meta)?;
-            self.header.short = is_short(mechanism, &content, authorizations.terms.as_deref());
-            if !self.header.short {
+            self.request.header.short =
+                is_short(mechanism, &content, authorizations.terms.as_deref());
+            if !self.request.header.short {
                 self.leave_batch()?;
             }
             if let Some(terms) = &authorizations.terms {
@@ -309,14 +310,14 @@ impl Connection {
             terms.check(&self.engine, mechanism.number, flag)?;
         }
         let content = object.content(self)?;
-        self.header.short = !quorum && is_short(mechanism, &content, terms.as_deref());
-        if !self.header.short {
+        self.request.header.short = !quorum && is_short(mechanism, &content, terms.as_deref());
+        if !self.request.header.short {
             self.leave_batch()?;
         }
         if let Some(key) = quorum_key {
             // The first run of a retried request has spent the approval.
             if creates_object(purpose) && self.already_done()? {
-                self.header.retry_only = true;
+                self.request.header.retry_only = true;
             } else {
                 self.use_approval(service, key)?;
             }

@@ -101,7 +101,9 @@ impl Connection {
                 hello.topology = Some(self.topology());
                 None
             }
-            Ok(Some(Outcome::Login(_))) if self.opened_login.is_some() => self.opened_login,
+            Ok(Some(Outcome::Login(_))) if self.request.opened_login.is_some() => {
+                self.request.opened_login
+            }
             _ => return false,
         };
         ClientId::from_slice(client_id).is_some_and(|id| self.attach_claim(id, claim).is_ok())
@@ -113,7 +115,7 @@ impl Connection {
             let (who, client_key) = match self.login_of(claim.login) {
                 // It may have been opened a moment ago, by way of another HSM.
                 Err(_) => {
-                    self.engine.read_barrier(self.header.seen)?;
+                    self.engine.read_barrier(self.request.header.seen)?;
                     self.await_login(claim.login)?
                 }
                 known => known?,

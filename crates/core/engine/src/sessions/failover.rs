@@ -22,16 +22,16 @@ impl Connection {
         let domain = self.read_state(State::masking_domain);
         let client = self.client()?.id;
         let object = self.engine.object_sealer.seal(client, domain, kept)?;
-        let bytes: usize = self.handed_out.iter().map(|other| other.blob.len()).sum();
+        let bytes: usize = self.request.handed_out.iter().map(|other| other.blob.len()).sum();
         if bytes + object.blob.len() > limits::SESSION_OBJECT_BLOBS_BYTES_MAX {
             bail!(
                 cryptoki_sys::CKR_DEVICE_MEMORY,
                 "the session object is too large: make it a token object"
             );
         }
-        self.handed_out.push(object);
+        self.request.handed_out.push(object);
         // The HSM that opens it must be as current as this one, because the key may be new.
-        self.saw = self.saw.max(self.durable());
+        self.request.saw = self.request.saw.max(self.durable());
         Ok(())
     }
 
@@ -51,12 +51,12 @@ impl Connection {
                 self.given_anew = Some(durable);
                 return;
             };
-            let before = self.handed_out.len();
+            let before = self.request.handed_out.len();
             let given = self.hand_out(&kept);
-            let bytes: usize = self.handed_out.iter().map(|object| object.blob.len()).sum();
+            let bytes: usize = self.request.handed_out.iter().map(|object| object.blob.len()).sum();
             if given.is_err() || bytes > room {
                 // Send it with the next reply that has room.
-                self.handed_out.truncate(before);
+                self.request.handed_out.truncate(before);
                 return;
             }
             client.objects.given(kept.handle());
@@ -71,7 +71,7 @@ impl Connection {
                 if let ClientCopy::Object(made) = &kept
                     && self.may(&Action::Destroy(&made.object)).is_ok()
                 {
-                    self.destroyable.push(handle.0);
+                    self.request.destroyable.push(handle.0);
                 }
             }
         }
@@ -92,7 +92,7 @@ impl Connection {
         let newest = request.objects.iter().filter_map(epoch_of).max();
         if newest > Some(self.engine.object_sealer.epoch()) {
             // Another HSM had the new secrets first.
-            self.engine.catch_up(self.header.seen)?;
+            self.engine.catch_up(self.request.header.seen)?;
         }
         let login = self.login_id();
         // Refused if the login has ended.

@@ -145,8 +145,8 @@ impl Connection {
         {
             return Ok(());
         }
-        self.header.renewal = self.login_renewal();
-        if self.header.renewal == LoginRenewal::Required {
+        self.request.header.renewal = self.login_renewal();
+        if self.request.header.renewal == LoginRenewal::Required {
             bail!(CKR_USER_NOT_LOGGED_IN, "the login has reached its binding's maximum age");
         }
         Ok(())

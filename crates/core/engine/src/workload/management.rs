@@ -20,7 +20,7 @@ use crate::error::{Error, bail};
 impl Connection {
     pub(crate) fn login_trust(&mut self) -> Result<Outcome, Error> {
         self.login().ok_or_else(Error::not_logged_in)?;
-        self.engine.read_barrier(self.header.seen)?;
+        self.engine.read_barrier(self.request.header.seen)?;
         let engine = std::sync::Arc::clone(&self.engine);
         self.view(|state, who| {
             let sees_all = matches!(who.role(), Some(Role::Admin | Role::Auditor));
@@ -116,13 +116,14 @@ impl Connection {
     /// user away from the owner.
     pub(crate) fn enrol_gateway_key(&mut self, request: EnrolGatewayKey) -> Result<(), Error> {
         let user = self.login().ok_or_else(Error::not_logged_in)?.user;
-        self.engine.read_barrier(self.header.seen)?;
-        let (owner, statement, node) = self.read_state(|state| {
+        self.engine.read_barrier(self.request.header.seen)?;
+        let (owner, owner_id, statement, node) = self.read_state(|state| {
             let owner = state.trust_anchor().and_then(|der| Certificate::from_der(der).ok());
             let statement =
                 request.statement(state.cluster_id(), state.user(user).map_or("", |it| &it.name));
             (
                 owner,
+                state.owner_id(),
                 statement,
                 state.members().find(|it| it.hsm_id == request.hsm_id).map_or(0, |it| it.node.0),
             )
@@ -142,7 +143,10 @@ impl Connection {
             public_key: request.public_key,
             ..LoginBinding::default()
         };
-        self.change_trust(TrustChange::EnrolGatewayKey(binding))
+        self.require_level(HAS_WORKLOAD_LOGINS)?;
+        let command = Command::ChangeTrust { change: TrustChange::EnrolGatewayKey(binding).into() };
+        let command = self.read_state(|state| state.owner_signed(owner_id, command))?;
+        self.change(command).map(drop)
     }
 
     pub(crate) fn change_trust(&mut self, change: TrustChange) -> Result<(), Error> {
@@ -156,7 +160,7 @@ impl Connection {
         self.may(&Action::ManageUsers)?;
         self.require_level(HAS_WORKLOAD_LOGINS)?;
         let role = self.requested_role(role)?;
-        self.engine.read_barrier(self.header.seen)?;
+        self.engine.read_barrier(self.request.header.seen)?;
         Ok(self.read_state(|state| state.named(name, role).map(|user| user.id))?)
     }
 }

@@ -112,7 +112,7 @@ impl Connection {
             Ok(matched) => return Ok(matched),
             Err(cause) => cause,
         };
-        let checked_at = self.saw;
+        let checked_at = self.request.saw;
         let now_ms = self.engine.running_clock.monotonic_ms();
         let unlogged = self.engine.refusals.admit(now_ms);
         if unlogged.is_none() {
@@ -125,7 +125,7 @@ impl Connection {
             self.engine.request_issuer_keys(issuers, may_wait);
         }
         if may_wait && !matches!(cause, ProofError::Malformed(_) | ProofError::WrongSignature) {
-            self.engine.read_barrier(self.header.seen)?;
+            self.engine.read_barrier(self.request.header.seen)?;
             if self.read_state(|state| state.last_change() > checked_at) {
                 match self.match_proof(proof, purpose) {
                     Ok(matched) => return Ok(matched),

@@ -36,15 +36,11 @@ pub(crate) fn prune(hash: u8) -> Operation {
 }
 
 #[test]
-fn supervisor_activates_once() {
-    assert!(Hsm::blank_token().engine.activate_for_supervisor(PASSWORD).is_err());
+fn supervisor_gets_a_verifier_only_for_a_valid_password() {
     let hsm = Hsm::initialised();
-    assert!(hsm.engine.activate_for_supervisor(b"short").unwrap_err().contains("8 to 32"));
-    hsm.engine.activate_for_supervisor(PASSWORD).unwrap();
-    assert!(
-        hsm.engine.activate_for_supervisor(b"another one").unwrap_err().contains("active already")
-    );
-    hsm.admin().done(create_user("alice", Role::CryptoUser));
+    let refusal = hsm.engine.verifier_for_supervisor(b"short").map(drop).unwrap_err();
+    assert_eq!(refusal.ckr, CKR_PIN_LEN_RANGE);
+    assert!(hsm.engine.verifier_for_supervisor(PASSWORD).is_ok());
 }
 
 #[test]

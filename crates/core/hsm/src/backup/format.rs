@@ -28,6 +28,9 @@ const RECIPIENTS_MAX: usize = 8;
 const PART_BYTES_MAX: usize = CHUNK_BYTES_MAX + TAG_BYTES;
 const PARTS: &[u8] = b"strongroom backup 1 parts";
 
+/// How the refusal begins if a cluster is set up without backups. Released HSMs send the same words.
+pub const NO_BACKUP_RECIPIENT: &str = "refusing to create a backup that nobody could decrypt";
+
 /// Why making or reading a backup failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -60,6 +63,12 @@ pub enum BackupError {
     /// The cluster's fault: it can't be backed up, or not now.
     #[error("{0}")]
     NotNow(String),
+    /// No key could open the backup that was asked for.
+    #[error(
+        "{NO_BACKUP_RECIPIENT}: the region has no backup key and the cluster has no security domain; run `cluster \
+         security-domain create`"
+    )]
+    NoRecipient,
     /// The file system's fault.
     #[error("the backup cannot be read: {0}")]
     Io(#[source] io::Error),

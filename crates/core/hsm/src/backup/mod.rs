@@ -36,10 +36,11 @@ use strongroom_crypto::sealing::SealingKeyPair;
 use strongroom_vault::Role;
 use strongroom_wire::backup::{BackupContents, BackupPart, GiveBackupPart};
 
-pub use format::{BACKUP_HEAD_BYTES_MAX, BackupDescription, BackupError, DomainDescription};
+pub use format::{
+    BACKUP_HEAD_BYTES_MAX, BackupDescription, BackupError, DomainDescription, NO_BACKUP_RECIPIENT,
+};
 pub(crate) use restore::discard_interrupted_restore;
 pub(crate) use writer::BackupWriter;
-pub use writer::NO_BACKUP_RECIPIENT;
 
 pub use self::backup_key::{
     BACKUP_KEY_FILE, BACKUP_KEY_SEAL_FILE, ensure_backup_key, open_backup_key,
@@ -47,8 +48,10 @@ pub use self::backup_key::{
 use crate::Error;
 use crate::hsm::{Hsm, Member, MembershipState};
 use crate::os::clock::now_ms;
+use crate::server::refusal::{AdminRefusal, AdminResult};
 use restore::OpenedBackup;
 use shares::ReceivedShares;
+use strongroom_wire::refusal::RefusalKind;
 
 /// A backup on its way in, in the data folder.
 const INCOMING: &str = "backup.incoming";
@@ -118,10 +121,10 @@ pub(crate) struct BackupReceiver {
 }
 
 impl BackupReceiver {
-    fn begin(hsm: &Hsm) -> Result<Self, String> {
+    fn begin(hsm: &Hsm) -> AdminResult<Self> {
         let path = hsm.path().join(INCOMING);
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
-        Ok(Self { file: file.map_err(|e| format!("{}: {e}", path.display()))?, path })
+        Ok(Self { file: file.map_err(|e| storage_failure(&path, &e))?, path })
     }
 }
 
@@ -141,14 +144,15 @@ pub(crate) fn receive_part(
     keys: &BackupKeys,
     pending: &mut Option<BackupReceiver>,
     given: GiveBackupPart,
-) -> Result<Option<BackupContents>, String> {
-    let BackupPart { bytes, last } =
-        given.part.ok_or("invalid request: the backup part is missing")?;
+) -> AdminResult<Option<BackupContents>> {
+    let BackupPart { bytes, last } = given
+        .part
+        .ok_or_else(|| AdminRefusal::invalid("invalid request: the backup part is missing"))?;
     let mut receiver = match pending.take() {
         Some(receiver) => receiver,
         None => BackupReceiver::begin(hsm)?,
     };
-    receiver.file.write_all(&bytes).map_err(|e| format!("{}: {e}", receiver.path.display()))?;
+    receiver.file.write_all(&bytes).map_err(|e| storage_failure(&receiver.path, &e))?;
     if !last {
         *pending = Some(receiver);
         return Ok(None);
@@ -169,7 +173,11 @@ pub(crate) fn receive_part(
         }
         (MembershipState::Retired(why), _) => Err(BackupError::Part(why)),
     };
-    contents.map(Some).map_err(|e| e.to_string())
+    Ok(Some(contents?))
+}
+
+fn storage_failure(path: &Path, error: &std::io::Error) -> AdminRefusal {
+    AdminRefusal::new(RefusalKind::Storage, format!("{}: {error}", path.display()))
 }
 
 /// For the fuzz target: whether a backup under this key reads to its end.

@@ -16,6 +16,7 @@ use super::recipients::{self, DOMAIN, KIT, REGION};
 use super::{BackupKeys, lineage, record_event, service};
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
+use crate::service::ownership;
 
 /// The plain parts that are still to come.
 type PlaintextParts = Box<dyn Iterator<Item = Result<SecretBytes, strongroom_store::Error>> + Send>;
@@ -50,8 +51,7 @@ impl BackupWriter {
             }
             (_, false) => None,
         };
-        let certificate_before =
-            member.node.state().read().cluster_certificate().map(<[u8]>::to_vec);
+        let kit_before = KitState::of(&member.node.state().read());
         let source = member.node.read_all().map_err(crate::Error::from)?;
         let OutgoingChunks::Plain(chunks) = source.chunks else {
             return Err(BackupError::Part("this HSM is a witness and has no keys"));
@@ -66,9 +66,11 @@ impl BackupWriter {
         )?;
         description.kit = !request.kit_key.is_empty();
         if description.kit {
-            check_kit_key(hsm, &description, &request.kit_key)?;
+            kit_before.check_key(hsm, &request.kit_key)?;
             // The snapshot and the secrets were read earlier, so they could still be the former kit's.
-            if certificate_before.as_ref() != Some(&description.cluster_certificate) {
+            if (&kit_before.certificate, &kit_before.trust_anchor)
+                != (&description.cluster_certificate, &description.trust_anchor)
+            {
                 return Err(BackupError::NotNow(
                     "the cluster's certificate has just changed".to_owned(),
                 ));
@@ -76,10 +78,7 @@ impl BackupWriter {
         }
         let domain = description.domain.as_ref().map(|domain| domain.public_key.clone());
         if fleet.is_none() && domain.is_none() && !description.kit {
-            return Err(BackupError::NotNow(format!(
-                "{NO_BACKUP_RECIPIENT}: the region has no backup key and the cluster has no security domain; run \
-                 `cluster security-domain create`"
-            )));
+            return Err(BackupError::NoRecipient);
         }
         let description = description.encode_to_vec();
         let hash = hash(&description);
@@ -121,35 +120,51 @@ impl BackupWriter {
     }
 }
 
-/// A provisioner that could name a recipient could read all keys. So the owner names it, in the cluster's certificate.
-/// Other clusters have no kit: there, an owner who signs such a certificate must not gain the keys by it.
-fn check_kit_key(
-    hsm: &Hsm,
-    description: &BackupDescription,
-    key: &[u8],
-) -> Result<(), BackupError> {
-    // Under a new kit, the former one's certificate stays until the new key is signed.
-    let anchor = Certificate::from_der(&description.trust_anchor);
-    let named = Certificate::from_der(&description.cluster_certificate)
-        .ok()
-        .filter(|certificate| {
+/// What the owner has signed about the kit's backup key.
+struct KitState {
+    certificate: Vec<u8>,
+    trust_anchor: Vec<u8>,
+    rotated_key: Option<Vec<u8>>,
+}
+
+impl KitState {
+    fn of(state: &State) -> Self {
+        let trust_anchor = state.trust_anchor().unwrap_or_default().to_vec();
+        let certificate = state.cluster_certificate().unwrap_or_default().to_vec();
+        Self {
+            certificate,
+            trust_anchor,
+            rotated_key: ownership::settings(state)
+                .and_then(|it| strongroom_engine::rotated_backup_key(state, it)),
+        }
+    }
+
+    /// A provisioner that could name a recipient could read all keys. So the owner names it: in the cluster's certificate,
+    /// or, until a new kit has signed one, in the rotation. Other clusters have no kit: there, an owner who signs such a
+    /// certificate must not gain the keys by it.
+    fn check_key(&self, hsm: &Hsm, key: &[u8]) -> Result<(), BackupError> {
+        let anchor = Certificate::from_der(&self.trust_anchor);
+        let certificate = Certificate::from_der(&self.certificate).ok().filter(|certificate| {
             anchor.is_ok_and(|anchor| {
                 chain::verify(ChainProfile::Authorities, &anchor, &[certificate], None).is_ok()
             })
-        })
-        .and_then(|certificate| ClusterClaims::of(&certificate).backup_key_sha256);
-    if hsm.is_supervised() && named == Some(hash(key)) {
-        return Ok(());
+        });
+        let is_named = match certificate {
+            Some(certificate) => {
+                ClusterClaims::of(&certificate).backup_key_sha256 == Some(hash(key))
+            }
+            None => self.rotated_key.as_deref() == Some(key),
+        };
+        if hsm.is_supervised() && is_named {
+            return Ok(());
+        }
+        Err(BackupError::NotNow(
+            "refusing to seal a backup to a key that the cluster's certificate does not name: finish `strongroom \
+             init`, `restore` or `kit rotate` first"
+                .to_owned(),
+        ))
     }
-    Err(BackupError::NotNow(
-        "refusing to seal a backup to a key that the cluster's certificate does not name: finish `strongroom \
-         init`, `restore` or `kit rotate` first"
-            .to_owned(),
-    ))
 }
-
-/// How the refusal begins if a cluster is set up without backups. Released HSMs send the same words.
-pub const NO_BACKUP_RECIPIENT: &str = "refusing to create a backup that nobody could decrypt";
 
 /// `index` is the snapshot's: the state may be further on.
 fn describe(

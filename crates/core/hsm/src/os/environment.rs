@@ -6,6 +6,8 @@ use std::ffi::{OsStr, OsString};
 /// Variables for a new process.
 pub type ChildEnvironment = Vec<(OsString, OsString)>;
 
+/// The image sets this to 1, so it also holds if a pod replaces the entry point.
+pub(crate) const CONTAINER_VARIABLE: &str = "STRONGROOM_CONTAINER";
 const NEEDED: [&str; 9] = [
     "CREDENTIALS_DIRECTORY",
     "GLIBC_TUNABLES",
@@ -51,6 +53,12 @@ fn select(mut variables: ChildEnvironment, loads_module: bool) -> ChildEnvironme
     };
     variables.retain(|(name, _)| is_passed(name));
     variables
+}
+
+/// Whether this process runs in the container image.
+#[must_use]
+pub fn is_in_container() -> bool {
+    std::env::var_os(CONTAINER_VARIABLE).is_some_and(|value| value == "1")
 }
 
 #[cfg(test)]

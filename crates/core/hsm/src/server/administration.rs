@@ -11,6 +11,7 @@ use strongroom_wire::admin::{
     AdminOperation, AdminReply, AdminRequest, Initialize, SetQuota, UpdateAddress,
 };
 use strongroom_wire::limits::FRAME_BYTES_MAX;
+use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::{API_LEVEL_MAX, API_LEVEL_MIN, PORT_PEERS};
 
 use crate::Error;
@@ -21,6 +22,7 @@ use crate::cluster::{recovery, removal};
 use crate::hsm::invitation::Invitation;
 use crate::hsm::{Hsm, Member, MembershipState};
 use crate::net::request_loop::{MALFORMED_REQUEST, RequestHandler};
+use crate::server::refusal::{AdminRefusal, AdminResult, require_level};
 use crate::server::status::status;
 use crate::server::{health, owner_requests, reports, supervision, unlock};
 use crate::service::propose;
@@ -41,11 +43,13 @@ impl AdminService {
     }
 
     /// Runs a request. The caller adds the HSM's status to the reply.
-    fn answer(&mut self, request: AdminRequest) -> Result<AdminReply, Box<dyn std::error::Error>> {
+    fn answer(&mut self, request: AdminRequest) -> AdminResult<AdminReply> {
         check_level(&request)?;
-        let operation = request.operation.ok_or(
-            "unknown administration request; check that the HSM and provisioner versions match",
-        )?;
+        let operation = request.operation.ok_or_else(|| {
+            AdminRefusal::invalid(
+                "unknown administration request; check that the HSM and provisioner versions match",
+            )
+        })?;
         let (hsm, keys) = (&self.hsm, &*self.backup_keys);
         let member = || member(hsm);
         let mut reply = AdminReply::default();
@@ -61,11 +65,15 @@ impl AdminService {
                 hsm.stop.request();
             }
             AdminOperation::DeviceInfo(_) => {
-                let device = hsm.device.as_ref().ok_or("a local HSM cannot join a cluster")?;
+                let device = hsm
+                    .device
+                    .as_ref()
+                    .ok_or_else(|| AdminRefusal::invalid("a local HSM cannot join a cluster"))?;
                 reply.device = Some(device.statement()?);
             }
             AdminOperation::Join(join) => {
-                hsm.invite(Invitation::new(&join)?)?;
+                hsm.invite(Invitation::new(&join).map_err(AdminRefusal::invalid)?)
+                    .map_err(AdminRefusal::invalid)?;
                 tracing::info!(
                     cluster = join.cluster_id,
                     "waiting for a cluster member to admit this HSM"
@@ -87,8 +95,7 @@ impl AdminService {
             AdminOperation::RaiseLevel(_) => raise_level(&*member()?)?,
             AdminOperation::ConfirmClock(_) => {
                 let node = &*member()?.node;
-                // Before the log has the command: an older HSM would stop at it.
-                node.state().read().require_level(HAS_RUNNING_TIME).map_err(|e| e.message)?;
+                require_level(&node.state().read(), HAS_RUNNING_TIME)?;
                 propose(node, Command::ConfirmClock)?;
             }
             AdminOperation::UnlockAdmin(request) => unlock::unlock_admin(&*member()?, &request)?,
@@ -98,6 +105,13 @@ impl AdminService {
             AdminOperation::ResetAdminPassword(request) => {
                 let member = member()?;
                 owner_requests::reset_admin_password(hsm, (&member, service(&member)?), &request)?
+            }
+            AdminOperation::ResetGatewayUser(request) => {
+                let member = member()?;
+                owner_requests::reset_gateway_user(hsm, (&member, service(&member)?), &request)?
+            }
+            AdminOperation::ListAccess(_) => {
+                reply.access = Some(owner_requests::list_access(hsm, &*member()?)?)
             }
             // Any other provisioner could log in as every bound user with a key of its own.
             AdminOperation::DueIssuers(_) => {
@@ -113,7 +127,8 @@ impl AdminService {
                 owner_requests::record_caller(hsm, &*member()?, &request)?
             }
             AdminOperation::Activate(request) => {
-                supervision::activate(hsm, service(&*member()?)?, &request)?
+                let member = member()?;
+                supervision::activate(hsm, (&member, service(&member)?), &request)?
             }
             AdminOperation::OwnAuditLog(request) => {
                 reply.audit =
@@ -123,28 +138,34 @@ impl AdminService {
                 reply.gateway_password = supervision::open_gateway_password(hsm, &request)?
             }
             AdminOperation::RemoveHsm(request) => {
-                reply.removed = Some(removal::remove(hsm, &*member()?, &request)?)
+                reply.removed =
+                    Some(removal::remove(hsm, &*member()?, &request).map_err(removal_refused)?)
             }
             AdminOperation::Leave(request) => {
                 check_addressee(hsm, &request.hsm_id)?;
-                reply.removed = Some(removal::leave_by_itself(hsm, &*member()?)?);
+                reply.removed =
+                    Some(removal::leave_by_itself(hsm, &*member()?).map_err(removal_refused)?);
             }
             AdminOperation::PrepareLeave(request) => {
                 check_addressee(hsm, &request.hsm_id)?;
-                removal::prepare(hsm, &*member()?)?;
+                removal::prepare(hsm, &*member()?).map_err(removal_refused)?;
             }
             AdminOperation::Zeroise(request) => {
                 check_addressee(hsm, &request.hsm_id)?;
                 if request.unless_last {
-                    removal::check_zeroisation(hsm)?;
+                    removal::check_zeroisation(hsm).map_err(removal_refused)?;
                 }
                 // There is no reply. The closed connection and the record in the folder confirm it.
                 hsm.zeroiser().zeroise("its provisioner says so")
             }
             AdminOperation::RecoveryStatement(request) => {
-                reply.recovery = Some(recovery::prepare(hsm, &*member()?, &request)?)
+                reply.recovery = Some(
+                    recovery::prepare(hsm, &*member()?, &request).map_err(AdminRefusal::other)?,
+                )
             }
-            AdminOperation::Recover(request) => recovery::recover(hsm, member()?, &request)?,
+            AdminOperation::Recover(request) => {
+                recovery::recover(hsm, member()?, &request).map_err(AdminRefusal::other)?
+            }
             AdminOperation::ManagementLog(request) => {
                 reply.management_log = Some(reports::management_log(&*member()?, request.from)?)
             }
@@ -156,10 +177,11 @@ impl AdminService {
             }
             AdminOperation::NextBackupPart(_) => {
                 // The last part ends the backup, and so does an error.
-                let mut writer = self
-                    .writer
-                    .take()
-                    .ok_or("no backup is in progress on this connection; send MakeBackup first")?;
+                let mut writer = self.writer.take().ok_or_else(|| {
+                    AdminRefusal::invalid(
+                        "no backup is in progress on this connection; send MakeBackup first",
+                    )
+                })?;
                 let part = writer.next()?;
                 self.writer = (!part.last).then_some(writer);
                 reply.backup = Some(part);
@@ -197,7 +219,7 @@ impl RequestHandler for AdminService {
             matches!(&request.operation, Some(AdminOperation::Status(request)) if request.digest);
         let reply = self.answer(request).unwrap_or_else(|error| {
             tracing::warn!("administration: {error}");
-            AdminReply { error: error.to_string(), ..AdminReply::default() }
+            error.into()
         });
         let mut status = status(&self.hsm, digest);
         status.problems.extend(health::last_panic(&status.hsm_id));
@@ -205,39 +227,49 @@ impl RequestHandler for AdminService {
     }
 
     fn panicked(&self, _sequence: u64, error: String) -> Option<AdminReply> {
-        Some(AdminReply { error, ..AdminReply::default() })
+        Some(AdminRefusal::new(RefusalKind::Panic, error).into())
     }
 
     fn malformed(&self) -> AdminReply {
-        AdminReply { error: MALFORMED_REQUEST.to_owned(), ..AdminReply::default() }
+        AdminRefusal::invalid(MALFORMED_REQUEST).into()
     }
 }
 
-fn check_level(request: &AdminRequest) -> Result<(), String> {
+fn check_level(request: &AdminRequest) -> AdminResult {
     if (API_LEVEL_MIN..=API_LEVEL_MAX).contains(&request.api_level) {
         return Ok(());
     }
-    Err(format!(
+    Err(AdminRefusal::invalid(format!(
         "unsupported API level {}: this HSM supports {API_LEVEL_MIN} to {API_LEVEL_MAX}; upgrade the older side",
         request.api_level
-    ))
+    )))
+}
+
+/// The cluster keeps a member, or this HSM its secrets, because keys could be lost.
+fn removal_refused(reason: String) -> AdminRefusal {
+    AdminRefusal::new(RefusalKind::Prohibited, reason)
 }
 
 /// A request that destroys secrets must name this HSM.
-fn check_addressee(hsm: &Hsm, hsm_id: &str) -> Result<(), String> {
+fn check_addressee(hsm: &Hsm, hsm_id: &str) -> AdminResult {
     let own = &hsm.secrets.hsm_id;
     if hsm_id == own {
         Ok(())
     } else {
-        Err(format!("the request is for {hsm_id}, but this HSM is {own}; check the address"))
+        Err(AdminRefusal::invalid(format!(
+            "the request is for {hsm_id}, but this HSM is {own}; check the address"
+        )))
     }
 }
 
-fn member(hsm: &Hsm) -> Result<Arc<Member>, String> {
+fn member(hsm: &Hsm) -> AdminResult<Arc<Member>> {
     match hsm.membership_state() {
         MembershipState::Member(member) => Ok(member),
-        MembershipState::Waiting(_) => Err("this HSM is not a member of a cluster yet".to_owned()),
-        MembershipState::Retired(why) => Err(why.to_owned()),
+        MembershipState::Waiting(_) => Err(AdminRefusal::new(
+            RefusalKind::NotMember,
+            "this HSM is not a member of a cluster yet",
+        )),
+        MembershipState::Retired(why) => Err(AdminRefusal::new(RefusalKind::NotMember, why)),
     }
 }
 
@@ -280,18 +312,22 @@ fn initialise(member: &Member, given: &Initialize) -> Result<(), Error> {
 }
 
 /// Another member has moved. Call it at its new address at once, so that the cluster can commit the move.
-fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> Result<(), String> {
-    let transport =
-        hsm.transport.as_ref().ok_or("this is a local HSM, which cannot contact other HSMs")?;
-    let address =
-        moved.address.parse().map_err(|_| format!("invalid IP address {:?}", moved.address))?;
+fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> AdminResult {
+    let transport = hsm.transport.as_ref().ok_or_else(|| {
+        AdminRefusal::invalid("this is a local HSM, which cannot contact other HSMs")
+    })?;
+    let address = moved
+        .address
+        .parse()
+        .map_err(|_| AdminRefusal::invalid(format!("invalid IP address {:?}", moved.address)))?;
     let port = u16::try_from(moved.port_offset).ok().and_then(|n| PORT_PEERS.checked_add(n));
-    let port = port.ok_or("the port offset is too large: a port would exceed 65535")?;
+    let port = port.ok_or_else(|| {
+        AdminRefusal::invalid("the port offset is too large: a port would exceed 65535")
+    })?;
     if hsm.secrets.hsm_id == moved.hsm_id {
-        return Err(
-            "cannot change this HSM's own address while it runs; restart it at the new address"
-                .to_owned(),
-        );
+        return Err(AdminRefusal::invalid(
+            "cannot change this HSM's own address while it runs; restart it at the new address",
+        ));
     }
     let status = member.node.status();
     let state = member.node.state().read();
@@ -303,21 +339,25 @@ fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> Result<(
             let peers = status.members.iter().map(|other| &other.peer);
             peers.filter(|peer| peer.hsm_id == moved.hsm_id).map(|peer| peer.device_key).next()
         })
-        .ok_or_else(|| format!("{} is not a member of the cluster", moved.hsm_id))?;
+        .ok_or_else(|| {
+            AdminRefusal::invalid(format!("{} is not a member of the cluster", moved.hsm_id))
+        })?;
     transport.moved(device, std::net::SocketAddr::new(address, port));
     Ok(())
 }
 
-fn transfer_leadership(member: &Member) -> Result<(), String> {
+fn transfer_leadership(member: &Member) -> AdminResult {
     let status = member.node.status();
     if status.leader != Some(status.node) {
-        return Err("cannot transfer leadership: this HSM is not the leader".to_owned());
+        return Err(AdminRefusal::invalid(
+            "cannot transfer leadership: this HSM is not the leader",
+        ));
     }
-    member.node.hand_over().map_err(|e| e.to_string())
+    member.node.hand_over().map_err(AdminRefusal::other)
 }
 
 /// Raises the log's level to the highest that all HSMs know.
-fn raise_level(member: &Member) -> Result<(), String> {
+fn raise_level(member: &Member) -> AdminResult {
     let (level, known) = {
         let state = member.node.state().read();
         (state.level(), state.level_known())
@@ -325,7 +365,7 @@ fn raise_level(member: &Member) -> Result<(), String> {
     if known <= level {
         return Ok(());
     }
-    propose(&*member.node, Command::RaiseLevel { level: known }).map_err(|e| e.to_string())?;
+    propose(&*member.node, Command::RaiseLevel { level: known })?;
     tracing::info!(
         "raised the cluster's log to level {known}: HSMs with older software can no longer take part"
     );

@@ -4,74 +4,119 @@ use prost::Message as _;
 use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_files::pem;
 use strongroom_pki::{Certificate, chain, verify_message};
-use strongroom_vault::level::HAS_OWNERSHIP;
-use strongroom_vault::{Command, Replicator as _, State};
+use strongroom_vault::level::{HAS_OWNERSHIP, OWNER_RESETS_GATEWAY_USERS};
+use strongroom_vault::{Command, Outcome, OwnerId, Replicator as _, State, UserId};
 use strongroom_wire::ownership::{
-    KitRotation, Ownership, RESET_PASSWORD_INFO, RecordCaller, ResetAdminPassword, SetOwnership,
+    AccessList, KitRotation, Ownership, RESET_GATEWAY_INFO, RESET_PASSWORD_INFO, RecordCaller,
+    ResetAdminPassword, ResetGatewayUser, SetOwnership,
 };
+use strongroom_wire::refusal::RefusalKind;
 
 use super::supervision::{check_supervised, open};
 use crate::hsm::{ClientComponents, Hsm, Member};
 use crate::net::request_loop::MALFORMED_REQUEST;
+use crate::server::refusal::{AdminRefusal, AdminResult, require_level};
 use crate::service::ownership::settings;
 use crate::service::propose;
 
-const CONFLICT: &str = "another command has just changed the cluster: repeat this one";
 /// Of each text in a caller's record.
 const TEXT_CHARS_MAX: usize = 1024;
 
-/// Checks a signature of customerCA's key.
+/// Checks a signature of customerCA's key. Returns that owner, for [`propose_signed`].
 pub(super) fn check_signature(
     state: &State,
     statement: &[u8],
     signature: &[u8],
-) -> Result<(), String> {
+) -> AdminResult<OwnerId> {
+    let refusal = |message| AdminRefusal::new(RefusalKind::NotOwner, message);
     let owner = state.trust_anchor().and_then(|der| Certificate::from_der(der).ok());
-    let owner = owner.ok_or("the cluster has no customerCA")?;
+    let owner = owner.ok_or_else(|| refusal("the cluster has no customerCA"))?;
     verify_message(&owner.public_key, statement, signature).map_err(|_| {
-        "the signature is not that of customerCA's key; sign with customerCA.key".to_owned()
-    })
+        refusal("the signature is not that of customerCA's key; sign with customerCA.key")
+    })?;
+    Ok(state.owner_id())
+}
+
+/// Proposes a command that `owner` has signed. It fails if another kit has replaced that one meanwhile.
+pub(crate) fn propose_signed(
+    member: &Member,
+    owner: OwnerId,
+    command: Command,
+) -> AdminResult<Outcome> {
+    let state = member.node.state();
+    let command = state.read().owner_signed(owner, command);
+    command.map_err(AdminRefusal::from).and_then(|it| Ok(propose(&*member.node, it)?)).map_err(
+        |refusal| match state.read().owner_id() == owner {
+            true => refusal,
+            false => AdminRefusal::new(RefusalKind::NotOwner, refusal),
+        },
+    )
+}
+
+pub(super) fn user_named(state: &State, name: &str) -> AdminResult<UserId> {
+    let user = state.user_by_name(name).map(|user| user.id);
+    user.ok_or_else(|| AdminRefusal::invalid(format!("the cluster has no user named {name:?}")))
 }
 
 /// Waits for all committed changes. Without a leader it fails at once.
-pub(super) fn catch_up(member: &Member) -> Result<(), String> {
-    member.node.status().leader.ok_or("this HSM is not in touch with a majority")?;
-    member.node.read_barrier().map(drop).map_err(|e| e.to_string())
+pub(super) fn catch_up(member: &Member) -> AdminResult {
+    if member.node.status().leader.is_none() {
+        return Err(AdminRefusal::new(
+            RefusalKind::NoMajority,
+            "this HSM is not in touch with a majority",
+        ));
+    }
+    member.node.read_barrier()?;
+    Ok(())
 }
 
-pub(super) fn set_ownership(
-    hsm: &Hsm,
-    member: &Member,
-    request: SetOwnership,
-) -> Result<(), String> {
+fn conflict() -> AdminRefusal {
+    AdminRefusal::new(
+        RefusalKind::Conflict,
+        "another command has just changed the cluster: repeat this one",
+    )
+}
+
+pub(super) fn set_ownership(hsm: &Hsm, member: &Member, request: SetOwnership) -> AdminResult {
     check_supervised(hsm)?;
     catch_up(member)?;
     let state = member.node.state().read();
-    // Before the log has the command: an older HSM would stop at it.
-    state.require_level(HAS_OWNERSHIP).map_err(|refusal| refusal.message)?;
+    require_level(&state, HAS_OWNERSHIP)?;
     check_signature(&state, &request.statement(state.cluster_id()), &request.signature)?;
-    let new = Ownership::decode(&request.ownership[..]).map_err(|_| MALFORMED_REQUEST)?;
+    let new = Ownership::decode(&request.ownership[..])
+        .map_err(|_| AdminRefusal::invalid(MALFORMED_REQUEST))?;
     let version = settings(&state).map_or(0, |it| it.version);
     if version != request.previous_version || new.version <= version {
-        return Err(CONFLICT.to_owned());
+        return Err(conflict());
     }
     let rotation =
         new.rotation.as_ref().filter(|it| Some(&it.trust_anchor[..]) != state.trust_anchor());
     rotation.map(|it| check_rotation(&state, it, &new)).transpose()?;
+    let (previous, members_version) = (state.ownership().to_vec(), state.topology_version());
     let command = Command::SetOwnership {
-        previous: state.ownership().to_vec(),
-        members_version: state.topology_version(),
+        previous: previous.clone(),
+        members_version,
         ownership: request.ownership,
         trust_anchor: rotation.map(|it| it.trust_anchor.clone()),
     };
     drop(state);
-    propose(&*member.node, command).map(drop).map_err(|e| e.to_string())
+    propose(&*member.node, command).map(drop).map_err(|error| {
+        let state = member.node.state().read();
+        let has_changed =
+            (state.ownership(), state.topology_version()) != (&previous, members_version);
+        if has_changed && matches!(error, crate::Error::Vault(_)) {
+            conflict()
+        } else {
+            error.into()
+        }
+    })
 }
 
 /// A new kit must leave no server unreachable for its owner, and no client without a certificate that it accepts.
-fn check_rotation(state: &State, rotation: &KitRotation, new: &Ownership) -> Result<(), String> {
-    let anchor = Certificate::from_der(&rotation.trust_anchor).map_err(|e| e.to_string())?;
-    chain::verify_root(&anchor).map_err(|fault| format!("the new customerCA {fault}"))?;
+fn check_rotation(state: &State, rotation: &KitRotation, new: &Ownership) -> AdminResult {
+    let anchor = Certificate::from_der(&rotation.trust_anchor).map_err(AdminRefusal::invalid)?;
+    chain::verify_root(&anchor)
+        .map_err(|fault| AdminRefusal::invalid(format!("the new customerCA {fault}")))?;
     let parse =
         |text: &String| Certificate::from_der(&pem::certificate(text.as_bytes()).ok()?).ok();
     let servers: Vec<_> = rotation.server_certificates.iter().filter_map(parse).collect();
@@ -84,7 +129,7 @@ fn check_rotation(state: &State, rotation: &KitRotation, new: &Ownership) -> Res
     if keeps_clients && state.members().all(|it| is_certified(&it.hsm_id)) {
         Ok(())
     } else {
-        Err(CONFLICT.to_owned())
+        Err(conflict())
     }
 }
 
@@ -92,23 +137,49 @@ pub(super) fn reset_admin_password(
     hsm: &Hsm,
     (member, service): (&Member, &ClientComponents),
     request: &ResetAdminPassword,
-) -> Result<(), String> {
+) -> AdminResult {
     catch_up(member)?;
     let state = member.node.state().read();
-    state.require_level(HAS_OWNERSHIP).map_err(|refusal| refusal.message)?;
-    check_signature(&state, &request.statement(state.cluster_id()), &request.signature)?;
-    let user = state.user_by_name(&request.name).map(|user| user.id);
+    require_level(&state, HAS_OWNERSHIP)?;
+    let owner =
+        check_signature(&state, &request.statement(state.cluster_id()), &request.signature)?;
+    let user = user_named(&state, &request.name)?;
     drop(state);
-    let user = user.ok_or_else(|| format!("the cluster has no user named {:?}", request.name))?;
     let password = open(hsm, RESET_PASSWORD_INFO, &request.sealed_password)?;
-    service.engine.reset_admin_for_supervisor(user, password.as_bytes())
+    let verifier = service.engine.verifier_for_supervisor(password.as_bytes())?;
+    // The hash may have waited behind logins, and a rotation may have been committed meanwhile.
+    catch_up(member)?;
+    propose_signed(member, owner, Command::ResetAdminPassword { user, verifier }).map(drop)
 }
 
-pub(super) fn record_caller(
+pub(super) fn reset_gateway_user(
     hsm: &Hsm,
-    member: &Member,
-    request: &RecordCaller,
-) -> Result<(), String> {
+    (member, service): (&Member, &ClientComponents),
+    request: &ResetGatewayUser,
+) -> AdminResult {
+    catch_up(member)?;
+    let state = member.node.state().read();
+    require_level(&state, OWNER_RESETS_GATEWAY_USERS)?;
+    let owner =
+        check_signature(&state, &request.statement(state.cluster_id()), &request.signature)?;
+    drop(state);
+    let password = open(hsm, RESET_GATEWAY_INFO, &request.sealed_password)?;
+    let verifier = service.engine.verifier_for_supervisor(password.as_bytes())?;
+    let command =
+        Command::ResetGatewayUser { name: request.name.clone(), epoch: request.epoch, verifier };
+    propose_signed(member, owner, command).map(drop).map_err(|refusal| {
+        let epoch = member.node.state().read().user_by_name(&request.name).map_or(0, |it| it.epoch);
+        if epoch == request.epoch { refusal } else { conflict() }
+    })
+}
+
+pub(super) fn list_access(hsm: &Hsm, member: &Member) -> AdminResult<AccessList> {
+    check_supervised(hsm)?;
+    catch_up(member)?;
+    Ok(strongroom_engine::access_list(&member.node.state().read()))
+}
+
+pub(super) fn record_caller(hsm: &Hsm, member: &Member, request: &RecordCaller) -> AdminResult {
     check_supervised(hsm)?;
     let bounded = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect::<String>();
     let (action, target) = request.action.split_once(' ').unwrap_or((&request.action, ""));

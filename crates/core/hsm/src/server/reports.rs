@@ -5,16 +5,21 @@ use strongroom_store::audit::{ChangeRecord, DESTROYED_KEYS_MAX, RecordKind};
 use strongroom_vault::Replicator as _;
 use strongroom_wire::admin::{LoadReply, ManagementLogReply};
 use strongroom_wire::limits::PAGE_BYTES_MAX;
+use strongroom_wire::refusal::RefusalKind;
 
 use crate::hsm::Member;
 use crate::server::metrics;
+use crate::server::refusal::{AdminRefusal, AdminResult};
 
 /// The management records among the next ones of the audit log.
-pub(crate) fn management_log(member: &Member, from: u64) -> Result<ManagementLogReply, String> {
+pub(crate) fn management_log(member: &Member, from: u64) -> AdminResult<ManagementLogReply> {
     let extent = member.node.audit_extent();
     let first = extent.before.sequence.saturating_add(1);
     let from = from.max(first);
-    let records = member.node.audit_records(from, PAGE_BYTES_MAX).map_err(|e| e.to_string())?;
+    let records = member
+        .node
+        .audit_records(from, PAGE_BYTES_MAX)
+        .map_err(|e| AdminRefusal::new(RefusalKind::Storage, e))?;
     let next = records.last().map_or(from, |record| record.sequence.saturating_add(1));
     let changes = records
         .into_iter()
@@ -35,11 +40,10 @@ pub(crate) fn management_log(member: &Member, from: u64) -> Result<ManagementLog
 }
 
 /// The HSM's load.
-pub(crate) fn load(member: &Member) -> Result<LoadReply, String> {
-    let service = member
-        .service
-        .as_ref()
-        .ok_or("this HSM is a witness, so it has no client load to report")?;
+pub(crate) fn load(member: &Member) -> AdminResult<LoadReply> {
+    let service = member.service.as_ref().ok_or_else(|| {
+        AdminRefusal::invalid("this HSM is a witness, so it has no client load to report")
+    })?;
     let done = metrics::sum();
     let locked_users = member.node.state().read().users().filter(|user| user.is_locked()).count();
     Ok(LoadReply {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use strongroom_cluster::{ExitReason, NodeStatus};
+use strongroom_engine::{earlier_access, gateway_users};
 use strongroom_vault::{Departure, JoinPolicy, LEVEL, MajorityContact, Phase, Replicator, State};
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::health::ProblemKind;
@@ -130,6 +131,7 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     if let Some(service) = &member.service {
         reply.problems = health::problems(hsm, service, &state, audit_bytes);
         reply.problems.extend(service.engine.issuer_problems(&state));
+        reply.problems.extend(reply.ownership.iter().flat_map(|it| earlier_access(&state, it)));
     }
     reply.problems.extend(write_time.and_then(|time| health::slow_disk(&hsm.secrets.hsm_id, time)));
 }
@@ -150,6 +152,7 @@ fn describe_state(state: &State, reply: &mut StatusReply) {
     reply.last_change = state.last_change().0;
     reply.lineage_history = Some(lineage::history(state));
     reply.ownership = ownership::settings(state);
+    reply.gateway_users = gateway_users(state);
     reply.cluster_certificate = state.cluster_certificate().unwrap_or_default().to_vec();
     reply.security_group = state.security_group().map(ToString::to_string).collect();
     reply.trust_anchors = ClientAnchors::of(state).to_der();

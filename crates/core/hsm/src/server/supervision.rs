@@ -4,22 +4,29 @@
 
 use prost::Message as _;
 use strongroom_crypto::SecretBytes;
+use strongroom_vault::{Action, Command, Principal, Replicator as _};
 use strongroom_wire::message::Request;
+use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::supervision::{
     ADMIN_PASSWORD_INFO, Activate, GATEWAY_PASSWORD_INFO, OpenGatewayPassword, OwnAuditLog,
 };
 
-use crate::hsm::{ClientComponents, Hsm};
+use crate::hsm::{ClientComponents, Hsm, Member};
 use crate::net::request_loop::MALFORMED_REQUEST;
+use crate::server::refusal::{AdminRefusal, AdminResult};
+use crate::service::propose;
 
 /// Sets the first admin's password.
 pub(super) fn activate(
     hsm: &Hsm,
-    service: &ClientComponents,
+    (member, service): (&Member, &ClientComponents),
     request: &Activate,
-) -> Result<(), String> {
+) -> AdminResult {
     let password = open(hsm, ADMIN_PASSWORD_INFO, &request.sealed_password)?;
-    service.engine.activate_for_supervisor(password.as_bytes()).map_err(|e| e.to_string())
+    member.node.state().read().authorise(&Principal::System, &Action::Activate)?;
+    let verifier = service.engine.verifier_for_supervisor(password.as_bytes())?;
+    propose(&*member.node, Command::ActivateCluster { verifier })?;
+    Ok(())
 }
 
 /// Reads or prunes this HSM's audit log.
@@ -27,9 +34,10 @@ pub(super) fn own_audit_log(
     hsm: &Hsm,
     service: &ClientComponents,
     request: &OwnAuditLog,
-) -> Result<Vec<u8>, String> {
+) -> AdminResult<Vec<u8>> {
     check_supervised(hsm)?;
-    let request = Request::decode(request.request.as_slice()).map_err(|_| MALFORMED_REQUEST)?;
+    let request = Request::decode(request.request.as_slice())
+        .map_err(|_| AdminRefusal::invalid(MALFORMED_REQUEST))?;
     Ok(service.engine.audit_for_supervisor(request).encode_to_vec())
 }
 
@@ -37,19 +45,23 @@ pub(super) fn own_audit_log(
 pub(super) fn open_gateway_password(
     hsm: &Hsm,
     request: &OpenGatewayPassword,
-) -> Result<Vec<u8>, String> {
+) -> AdminResult<Vec<u8>> {
     open(hsm, GATEWAY_PASSWORD_INFO, &request.sealed_password).map(SecretBytes::into_plain)
 }
 
-pub(super) fn open(hsm: &Hsm, info: &[u8], sealed: &[u8]) -> Result<SecretBytes, String> {
+pub(super) fn open(hsm: &Hsm, info: &[u8], sealed: &[u8]) -> AdminResult<SecretBytes> {
     check_supervised(hsm)?;
-    hsm.open_sealed(info, sealed)
-        .ok_or_else(|| "cannot decrypt the password: it was sealed to another HSM".to_owned())
+    hsm.open_sealed(info, sealed).ok_or_else(|| {
+        AdminRefusal::invalid("cannot decrypt the password: it was sealed to another HSM")
+    })
 }
 
-pub(super) fn check_supervised(hsm: &Hsm) -> Result<(), String> {
+pub(super) fn check_supervised(hsm: &Hsm) -> AdminResult {
     if hsm.is_supervised() {
         return Ok(());
     }
-    Err("only the HSM of a `strongroom server` answers this request".to_owned())
+    Err(AdminRefusal::new(
+        RefusalKind::Forbidden,
+        "only the HSM of a `strongroom server` answers this request",
+    ))
 }

@@ -26,8 +26,9 @@ mod users;
 
 use cryptoki_sys::CKR_GENERAL_ERROR;
 
+pub use self::ownership::OwnerId;
 use crate::codec::{self, RecordKey};
-use crate::level::NEW_REFUSAL_TEXTS;
+use crate::level::{NEW_REFUSAL_TEXTS, RECHECKS_OWNER};
 use crate::refusal::bad;
 use crate::state::{Reply, ReplyCache, RequestStatus};
 use crate::{
@@ -158,6 +159,14 @@ impl State {
             }
             Command::ResetAdminPassword { user, verifier } => {
                 self.reset_admin_password(&who, user, verifier)
+            }
+            Command::ResetGatewayUser { name, epoch, verifier } => {
+                self.reset_gateway_user_for_owner(&who, (name, epoch), verifier)
+            }
+            Command::OwnerSigned { owner, command } => {
+                self.require_level(RECHECKS_OWNER)?;
+                self.check_owner(owner)?;
+                self.run(who, *command)
             }
             Command::UnlockAdmin { user, epoch } => self.unlock_admin(&who, user, epoch),
             Command::CreateCluster { masking_domain, cluster_id, personality, join_policy } => {

@@ -116,6 +116,8 @@ impl State {
             | Command::UnlockAdmin { .. }
             | Command::SetOwnership { .. }
             | Command::ResetAdminPassword { .. }
+            | Command::ResetGatewayUser { .. }
+            | Command::OwnerSigned { .. }
             | Command::InitialiseCluster { .. }
             | Command::ActivateCluster { .. }
             | Command::InitToken { .. }

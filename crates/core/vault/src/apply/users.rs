@@ -36,28 +36,42 @@ impl State {
         if self.user_by_name(&name).is_some() {
             return Err(bad(format!("a user named {name} already exists")));
         }
+        self.check_room_for_user()?;
+        let proven = factor.as_ref().map(|key| self.check_factor(who, key)).transpose()?;
+        let signer = factor.map(|SignerKey { public_key, .. }| Signer {
+            public_key,
+            mfa: true,
+            quorum: true,
+        });
+        let created = self.put_new_user((name, role), verifier, signer)?;
+        if let Some(token) = proven {
+            self.remove_token(token);
+        }
+        Ok(created)
+    }
+
+    pub(super) fn check_room_for_user(&self) -> Result<(), Refusal> {
         let max = self.users_max();
         if self.users.len() >= max {
             let message =
                 format!("cannot create the user: the cluster is at its limit of {max} users");
             return Err(failed(message));
         }
-        let proven = factor.as_ref().map(|key| self.check_factor(who, key)).transpose()?;
+        Ok(())
+    }
+
+    pub(super) fn put_new_user(
+        &mut self,
+        (name, role): (String, Role),
+        verifier: PasswordVerifier,
+        signer: Option<Signer>,
+    ) -> Reply {
         let id = self.next_user()?;
-        if let Some(token) = proven {
-            self.remove_token(token);
-        }
-        let signer = factor.map(|SignerKey { public_key, .. }| Signer {
-            public_key,
-            mfa: true,
-            quorum: true,
-        });
-        let verifier = Some(verifier);
         self.put_user(User {
             id,
             name,
             role,
-            verifier,
+            verifier: Some(verifier),
             failures: 0,
             epoch: 1,
             signer,

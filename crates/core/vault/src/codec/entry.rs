@@ -275,6 +275,21 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
                 verifier: Some(verifier_to(verifier)),
             })
         }
+        Command::ResetGatewayUser { name, epoch, verifier } => {
+            To::ResetGatewayUser(messages::ResetGatewayUser {
+                name: name.clone(),
+                epoch: *epoch,
+                verifier: Some(verifier_to(verifier)),
+            })
+        }
+        Command::OwnerSigned { owner, command } => {
+            let entry =
+                messages::Entry { command: Some(command_to(command)), ..Default::default() };
+            To::OwnerSigned(messages::OwnerSigned {
+                owner: owner.0.to_vec(),
+                command: Some(entry.into()),
+            })
+        }
         Command::ChangeTrust { change } => {
             To::ChangeTrust(messages::ChangeTrust { change: Some((**change).clone()) })
         }
@@ -482,6 +497,18 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
             user: UserId(reset.user),
             verifier: verifier_from(reset.verifier.unwrap_or_default()),
         },
+        From::ResetGatewayUser(reset) => Command::ResetGatewayUser {
+            name: reset.name,
+            epoch: reset.epoch,
+            verifier: verifier_from(reset.verifier.unwrap_or_default()),
+        },
+        From::OwnerSigned(signed) => {
+            let command = signed.command.ok_or(Error::Malformed)?.command;
+            Command::OwnerSigned {
+                owner: crate::OwnerId(signed.owner.try_into().map_err(|_| Error::Malformed)?),
+                command: command_from(command.ok_or(Error::UnknownCommand)?)?.into(),
+            }
+        }
         From::ChangeTrust(trust) => {
             Command::ChangeTrust { change: Box::new(trust.change.ok_or(Error::UnknownCommand)?) }
         }

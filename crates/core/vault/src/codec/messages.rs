@@ -24,7 +24,7 @@ pub(super) struct Entry {
     pub(super) login: u64,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222, 223, 224, 225, 226"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222, 223, 224, 225, 226, 230, 231"
     )]
     pub(super) command: Option<Command>,
 }
@@ -158,6 +158,10 @@ pub(super) enum Command {
     ChangeTrust(ChangeTrust),
     #[prost(message, tag = "226")]
     OpenWorkloadLogin(Login),
+    #[prost(message, tag = "230")]
+    OwnerSigned(OwnerSigned),
+    #[prost(message, tag = "231")]
+    ResetGatewayUser(ResetGatewayUser),
     #[prost(message, tag = "210")]
     RotatePassword(RotatePassword),
     #[prost(message, tag = "211")]
@@ -372,6 +376,25 @@ pub(super) struct ResetAdminPassword {
     pub(super) user: u32,
     #[prost(message, optional, tag = "2")]
     pub(super) verifier: Option<Verifier>,
+}
+
+#[derive(PartialEq, Message)]
+pub(super) struct ResetGatewayUser {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(uint64, tag = "2")]
+    pub(super) epoch: u64,
+    #[prost(message, optional, tag = "3")]
+    pub(super) verifier: Option<Verifier>,
+}
+
+/// The command is an entry's, so that it has one encoding.
+#[derive(PartialEq, Message)]
+pub(super) struct OwnerSigned {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(super) owner: Vec<u8>,
+    #[prost(message, optional, boxed, tag = "2")]
+    pub(super) command: Option<Box<Entry>>,
 }
 
 /// An entry's result.

@@ -86,7 +86,26 @@ fn duties(summary: &LogSummary, Inventory { at, cluster, .. }: &Inventory) -> Re
                 format!("{} of {count} holders: {}", owners.threshold, owners.holders.join(", "))
             }
         };
-        rows.push(row("The recovery kit needs several people", owners.threshold > 1, holders));
+        let earlier_files = match owners.has_only_these_holders {
+            _ if owners.holders.is_empty() => "",
+            Some(true) => "",
+            Some(false) => "; but it was split without a rotation, so its earlier files still work",
+            None => "; but it is not recorded whether it has earlier files with fewer holders",
+        };
+        let has_dual_control = owners.threshold > 1 && earlier_files.is_empty();
+        rows.push(row(
+            "The recovery kit needs several people",
+            has_dual_control,
+            holders + earlier_files,
+        ));
+        if owners.was_rotated {
+            let evidence = match owners.earlier_disks.is_empty() {
+                true => "all servers were replaced since".to_owned(),
+                false => format!("not replaced since: {}", owners.earlier_disks.join(", ")),
+            };
+            let claim = "No disk from before the kit's last rotation can rejoin";
+            rows.push(row(claim, owners.earlier_disks.is_empty(), evidence));
+        }
         rows.extend(owners.credentials.iter().map(|it| {
             let expires = strongroom_pki::calendar::extended_time(it.expires);
             row(

@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 
 use strongroom_client::config::{ClusterFlag, ConfigDocument};
 use strongroom_crypto::SecretBytes;
+use strongroom_description::GatewayKind;
+use strongroom_files::escape::shell_quote;
 use strongroom_hsm::{BACKUP_HEAD_BYTES_MAX, open_backup_file_key};
+use strongroom_kit::RecoveryKit;
 use strongroom_provisioner::admin::AdminClient;
-use strongroom_provisioner::directory::{GatewayKind, OwnerDir, shell_quote};
-use strongroom_provisioner::kit::RecoveryKit;
+use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::{Error, Progress, Result, bail, usage};
 use strongroom_wire::backup::{CopiedGatewayUser, CopyOptions};
 use strongroom_wire::supervision::{BACKUP_FILE_KEY_INFO, GATEWAY_PASSWORD_INFO};

@@ -15,25 +15,22 @@ mod transfer;
 use std::path::{Path, PathBuf};
 
 use strongroom_aws::storage::StorageLocation;
-use strongroom_provisioner::directory::{
-    ClusterDescription, GatewayKind, HsmDescription, OwnerDir,
-};
-use strongroom_provisioner::driver::server_protocol::{ServerReply, ServerRequest};
-use strongroom_provisioner::driver::{self, ServerClient, other_clusters};
-use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
-use strongroom_provisioner::reconcile::servers;
-use strongroom_provisioner::reconcile::{Reconciler, members::connect_to_leader};
-use strongroom_provisioner::service_health::wait_for_gateways;
-use strongroom_provisioner::{Progress, Result, bail, usage};
-use strongroom_wire::admin::HsmState;
+use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_kit::{RecoveryKit, protect_memory};
+use strongroom_planner::{Command, Setup};
+use strongroom_protocols::server::{ServerReply, ServerRequest};
+use strongroom_provisioner::directory::OwnerDir;
+use strongroom_provisioner::driver::{ServerClient, other_clusters};
+use strongroom_provisioner::{Progress, Result, bail};
 
 pub use self::copy::CopySettings;
 use self::copy::MaskingKeySource;
 use self::record::{RestoreRecord, check_same_option};
 use self::source::SourceBackup;
 use self::transfer::PreparedBackup;
-use crate::init::{self, NewClusterSettings};
-use crate::{OwnerPrompts, OwnerSecret, OwnerSession, claim, directory, members, options};
+use crate::executor::{CommandExecutor, misplaced};
+use crate::init::{self, NewClusterSettings, SetupContext};
+use crate::{CommandEnvironment, OwnerPrompts, OwnerSecret, OwnerSession, directory};
 
 /// What only `restore` is asked for.
 pub struct RestoreSettings {
@@ -75,15 +72,162 @@ pub fn run(
     owner_dir: &OwnerDir,
     cluster: &NewClusterSettings,
     settings: &RestoreSettings,
-    prompts: &dyn OwnerPrompts,
-    progress: &Progress,
+    environment: CommandEnvironment<'_>,
 ) -> Result {
     protect_memory()?;
-    let command = RestoreCommand { owner_dir, cluster, settings, prompts, progress };
-    let local = SourceBackup::local(settings)?;
-    match directory::earlier_attempt(owner_dir, &cluster.kit_file, &cluster.servers)? {
-        Some(found) => command.resume(&found, local),
-        None => command.begin(local),
+    let command = RestoreCommand {
+        owner_dir,
+        cluster,
+        settings,
+        prompts: environment.prompts,
+        progress: environment.progress,
+    };
+    let mut context = RestoreContext {
+        command,
+        local: SourceBackup::local(settings)?,
+        prepared: None,
+        had_kit: false,
+    };
+    let earlier = directory::earlier_attempt(owner_dir, &cluster.kit_file, &cluster.servers)?;
+    let has_new_kit = earlier.is_none() && !cluster.kit_file.exists();
+    let session = match &earlier {
+        Some(found) => context.resume(found, environment)?,
+        None => context.begin()?,
+    };
+    let fips = context.prepared.as_ref().is_some_and(|it| it.source.header.fips);
+    let mut executor = CommandExecutor::new(&session.dir, Some(&session), environment);
+    executor.setup = Some(SetupContext {
+        description: ClusterDescription::new(session.kit.cluster_id(), fips),
+        is_before_directory: earlier.is_none(),
+        new_kit: has_new_kit.then_some(&cluster.kit_file),
+        kms_account: None,
+        restore: Some(context),
+        environment,
+    });
+    executor.run(Command::Restore(Setup { has_new_kit, ..cluster.to_setup() }))
+}
+
+/// What the steps of `restore` need.
+pub(crate) struct RestoreContext<'a> {
+    command: RestoreCommand<'a>,
+    /// The file that the owner has named, until it is prepared.
+    local: Option<SourceBackup>,
+    prepared: Option<PreparedBackup>,
+    /// Whether the backup is of servers.
+    pub had_kit: bool,
+}
+
+impl RestoreContext<'_> {
+    /// Checks the kit and the backup, before any server is asked. Returns the new cluster's session.
+    fn begin(&mut self) -> Result<OwnerSession> {
+        let RestoreCommand { owner_dir, cluster, settings, prompts, .. } = self.command;
+        let kit_file = &cluster.kit_file;
+        if settings.copy.is_some() && kit_file.exists() {
+            bail!(
+                "a copy gets a recovery kit of its own, and {} exists: choose a new --dir",
+                kit_file.display()
+            );
+        }
+        let existing = kit_file
+            .exists()
+            .then(|| directory::open_kit(owner_dir, kit_file, prompts))
+            .transpose()?;
+        let backup =
+            self.prepared.insert(self.command.prepare(existing.as_ref(), self.local.take())?);
+        let SourceBackup { header, owner, .. } = &backup.source;
+        let generate = |id: &str, former| {
+            let kit = RecoveryKit::generate(id, cluster.server_names(), former)?;
+            OwnerSession::new(owner_dir, kit.held_by(prompts.new_holders(&backup.holders)?))
+        };
+        match existing {
+            Some(session) => Ok(session),
+            None if settings.copy.is_some() => generate(&init::new_cluster_id()?, None),
+            None => generate(&header.cluster_id, Some(owner.public_key_sha256())),
+        }
+    }
+
+    /// Checks that this is the command that has stopped in this directory.
+    fn resume(
+        &self,
+        found: &ClusterDescription,
+        environment: CommandEnvironment<'_>,
+    ) -> Result<OwnerSession> {
+        let RestoreCommand { owner_dir, cluster, settings, .. } = self.command;
+        if is_running(found) {
+            RestoreRecord::of_repeated(
+                owner_dir,
+                found,
+                settings,
+                self.local.as_ref().map(|it| &it.header),
+            )?;
+        } else if settings.copy.is_some() {
+            check_same_option(owner_dir, "--copy", cluster.kit_file.exists(), true)?;
+        }
+        let session = init::resume(owner_dir, cluster, environment)?;
+        self.local.iter().try_for_each(|it| it.check_key_options(&session.kit, settings))?;
+        Ok(session)
+    }
+
+    pub(crate) fn check_backup(
+        &mut self,
+        session: &OwnerSession,
+        description: &ClusterDescription,
+    ) -> Result {
+        let RestoreCommand { owner_dir, settings, .. } = self.command;
+        let backup = match self.prepared.take() {
+            Some(backup) => backup,
+            None => self.command.prepare(Some(session), self.local.take())?,
+        };
+        let header = &self.prepared.insert(backup).source.header;
+        check_same_option(
+            owner_dir,
+            "--copy",
+            description.cluster_id != header.cluster_id,
+            settings.copy.is_some(),
+        )?;
+        self.had_kit = header.kit;
+        match settings.copy {
+            Some(_) => Ok(()),
+            None => self.command.check_other_successors(session, description, &header.servers),
+        }
+    }
+
+    pub(crate) fn transfer(
+        &mut self,
+        session: &OwnerSession,
+        description: &ClusterDescription,
+        hsm_id: &str,
+    ) -> Result {
+        let backup = self
+            .prepared
+            .take()
+            .ok_or_else(|| misplaced(&"restore a backup that it has not checked"))?;
+        transfer::run(
+            &self.command,
+            session,
+            (&mut description.clone(), description.hsm(hsm_id)?),
+            backup,
+        )
+    }
+
+    pub(crate) fn check_repeated(&mut self, description: &ClusterDescription) -> Result {
+        let RestoreCommand { owner_dir, settings, progress, .. } = self.command;
+        let header = self.local.as_ref().map(|it| &it.header);
+        self.had_kit =
+            RestoreRecord::of_repeated(owner_dir, description, settings, header)?.had_kit;
+        progress.step(format_args!(
+            "! the servers were restored from {} before, and keep their changes since then",
+            settings.source
+        ));
+        Ok(())
+    }
+
+    pub(crate) fn describe_copy(&self, session: &OwnerSession) -> Result {
+        self.command
+            .settings
+            .copy
+            .iter()
+            .try_for_each(|copy| copy.finish(session, self.command.progress))
     }
 }
 
@@ -97,76 +241,6 @@ struct RestoreCommand<'a> {
 }
 
 impl RestoreCommand<'_> {
-    /// Checks the kit, the backup and all servers before it changes any of them.
-    fn begin(&self, local: Option<SourceBackup>) -> Result {
-        let Self { owner_dir, cluster, settings, prompts, progress } = *self;
-        let kit_file = &cluster.kit_file;
-        if settings.copy.is_some() && kit_file.exists() {
-            bail!(
-                "a copy gets a recovery kit of its own, and {} exists: choose a new --dir",
-                kit_file.display()
-            );
-        }
-        let existing = kit_file
-            .exists()
-            .then(|| directory::open_kit(owner_dir, kit_file, prompts))
-            .transpose()?;
-        let backup = self.prepare(existing.as_ref(), local)?;
-        let SourceBackup { header, owner, .. } = &backup.source;
-        let new_kit = existing.is_none().then_some(kit_file.as_path());
-        let generate = |id: &str, former| {
-            OwnerSession::new(
-                owner_dir,
-                RecoveryKit::generate(id, cluster.server_names(), former)?
-                    .held_by(prompts.new_holders(&backup.holders)?),
-            )
-        };
-        let session = match existing {
-            Some(session) => session,
-            None if settings.copy.is_some() => generate(&init::new_cluster_id()?, None)?,
-            None => generate(&header.cluster_id, Some(owner.public_key_sha256()))?,
-        };
-        let servers = claim::verify_all(&session.dir, &cluster.servers, prompts)?;
-        progress.step(format_args!("all {} servers have proved their token", servers.len()));
-        let mut description = ClusterDescription::new(session.kit.cluster_id(), header.fips);
-        description.hsms =
-            servers.iter().map(claim::VerifiedServer::new_hsm).collect::<Result<_>>()?;
-        directory::create(&session, &description, new_kit, prompts, progress)?;
-        for (server, hsm) in servers.iter().zip(&description.hsms) {
-            server.claim(&session, &description, &hsm.hsm_id, progress)?;
-        }
-        self.start(&session, &description)?;
-        self.restore(&session, description, backup)
-    }
-
-    /// Goes on where an earlier command in this directory has stopped.
-    fn resume(&self, found: &ClusterDescription, local: Option<SourceBackup>) -> Result {
-        let Self { owner_dir, cluster, settings, prompts, progress } = *self;
-        let header = local.as_ref().map(|it| &it.header);
-        if is_running(found) {
-            RestoreRecord::of_repeated(owner_dir, found, settings, header)?;
-        } else if settings.copy.is_some() {
-            check_same_option(owner_dir, "--copy", cluster.kit_file.exists(), true)?;
-        }
-        let (session, description) = init::resume(owner_dir, cluster, prompts, progress)?;
-        local.iter().try_for_each(|it| it.check_key_options(&session.kit, settings))?;
-        self.start(&session, &description)?;
-        if !is_running(&description)
-            && driver::status(&session.dir, first_hsm(&description)?)?.state() == HsmState::Waiting
-        {
-            let backup = self.prepare(Some(&session), local)?;
-            let is_copy = description.cluster_id != backup.source.header.cluster_id;
-            check_same_option(owner_dir, "--copy", is_copy, settings.copy.is_some())?;
-            return self.restore(&session, description, backup);
-        }
-        let record = RestoreRecord::of_repeated(owner_dir, &description, settings, header)?;
-        progress.step(format_args!(
-            "! the servers were restored from {} before, and keep their changes since then",
-            settings.source
-        ));
-        self.finish(&session, description, record.had_kit)
-    }
-
     /// `session` has the new cluster's kit, if that exists.
     fn prepare(
         &self,
@@ -208,20 +282,35 @@ impl RestoreCommand<'_> {
         }
         let masking = settings
             .replicate_to()
+            .filter(|_| !owner_dir.is_dry_run())
             .map(|dir| MaskingKeySource::fetch(dir, kit, progress))
             .transpose()?;
         let holders = kit.map(|kit| kit.holders().clone()).unwrap_or_default();
-        Ok(PreparedBackup { holders, source, file_key, is_under_kit, masking })
+        let former_ca = kit
+            .and_then(|kit| kit.kit_of(&source.owner)?.predecessor())
+            .map(|it| it.customer_ca().certificate.clone());
+        Ok(PreparedBackup { holders, former_ca, source, file_key, is_under_kit, masking })
     }
 
     /// A successor takes the old cluster's clients, so that one should be gone.
     fn check_old_cluster(&self, session: &OwnerSession, source: &SourceBackup) -> Result {
         let mut servers = session.kit.first_servers().to_vec();
         // The kit may still be in the old cluster's directory, which knows servers that came after the backup.
-        let beside_kit =
-            self.cluster.kit_file.parent().and_then(|dir| OwnerDir::at(dir).find().ok()?);
+        let kit_dir = self.cluster.kit_file.parent().map(OwnerDir::at);
+        let beside_kit = kit_dir.as_ref().and_then(|dir| dir.find().ok()?);
+        if kit_dir.is_some_and(|dir| directory::has_replaced(&dir, &session.kit)) {
+            self.progress.step(format_args!(
+                "! `strongroom kit rotate` has replaced the kit {}. A cluster that is restored with it obeys the old kit \
+                 again: name the new one with --kit",
+                self.cluster.kit_file.display()
+            ));
+        }
         let known = beside_kit.iter().flat_map(|it| &it.hsms).filter_map(HsmDescription::location);
-        servers.extend(known.map(ToString::to_string).chain(source.header.servers.iter().cloned()));
+        servers.extend(known.map(ToString::to_string));
+        // With `--new-kit`, the old cluster's clients trust another CA, and the restored one can't take them.
+        if source.is_under(&session.kit) {
+            servers.extend(source.header.servers.iter().cloned());
+        }
         self.check_stopped(session, &servers)
     }
 
@@ -266,67 +355,9 @@ impl RestoreCommand<'_> {
         }
         Ok(())
     }
-
-    fn start(&self, session: &OwnerSession, description: &ClusterDescription) -> Result {
-        let mut reconciler = Reconciler::new(&session.dir, self.progress, false);
-        reconciler.start(description)?;
-        if reconciler.check().is_err() && is_running(description) {
-            bail!(
-                "{} is the directory of a cluster that has lost servers. To restore onto empty ones, give a new --dir and \
-                 --kit",
-                session.dir.dir().display()
-            );
-        }
-        reconciler.check()
-    }
-
-    fn restore(
-        &self,
-        session: &OwnerSession,
-        mut description: ClusterDescription,
-        backup: PreparedBackup,
-    ) -> Result {
-        if self.settings.copy.is_none() {
-            self.check_other_successors(session, &description, &backup.source.header.servers)?;
-        }
-        let had_kit = backup.source.header.kit;
-        transfer::run(self, session, &mut description, backup)?;
-        self.finish(session, description, had_kit)
-    }
-
-    /// From a restored first server to a whole cluster whose gateways answer.
-    fn finish(
-        &self,
-        session: &OwnerSession,
-        mut description: ClusterDescription,
-        had_kit: bool,
-    ) -> Result {
-        let Self { cluster, settings, prompts, progress, .. } = *self;
-        let owner_dir = &session.dir;
-        // The others join only a cluster whose certificate is under the kit.
-        servers::certify_newest_key(owner_dir, &description, &session.kit, progress)?;
-        members::reconcile(session, &mut description, progress)?;
-        for kind in GatewayKind::ALL {
-            if had_kit && description.gateways(kind).as_ref().is_some_and(|it| it.generation == 0) {
-                // The restore has begun one new generation.
-                let generation = crate::gateways::password_generation(
-                    &connect_to_leader(owner_dir, &description.hsms)?.1,
-                ) - 1;
-                description.gateways(kind).get_or_insert_default().generation = generation;
-            }
-        }
-        init::complete(session, &mut description, cluster, None, prompts, progress)?;
-        wait_for_gateways(owner_dir, &description)?;
-        options::check_passwords(owner_dir, prompts)?;
-        settings.copy.iter().try_for_each(|copy| copy.finish(session, progress))
-    }
 }
 
 /// Whether the servers have formed their cluster.
 fn is_running(description: &ClusterDescription) -> bool {
     description.hsms.iter().any(|hsm| hsm.server.as_ref().is_some_and(|it| it.has_joined))
-}
-
-fn first_hsm(description: &ClusterDescription) -> Result<&HsmDescription> {
-    description.hsms.first().ok_or_else(|| usage!("name at least one server"))
 }

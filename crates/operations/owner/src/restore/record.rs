@@ -1,9 +1,10 @@
 //! `restored.json`: by it, a repeated `restore` knows that the servers' cluster is its own work.
 
 use serde::{Deserialize, Serialize};
+use strongroom_description::ClusterDescription;
 use strongroom_files::hex;
 use strongroom_hsm::BackupDescription;
-use strongroom_provisioner::directory::{ClusterDescription, OwnerDir, read_json, write_json};
+use strongroom_provisioner::directory::{OwnerDir, read_json, write_json};
 use strongroom_provisioner::{Result, bail};
 use strongroom_wire::backup::BackupContents;
 

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use strongroom_aws::storage::{Storage, StorageLocation};
 use strongroom_crypto::SecretBytes;
 use strongroom_hsm::{BackupDescription, describe_backup, open_backup_file_key, open_backup_key};
+use strongroom_kit::RecoveryKit;
 use strongroom_pki::Certificate;
 use strongroom_provisioner::backup_files::EXTENSION;
 use strongroom_provisioner::directory::{OwnerDir, create_private_dir};
-use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates, usage};
+use tempfile::TempDir;
 
 use super::{RestoreSettings, newest};
 
@@ -24,6 +25,8 @@ pub(super) struct SourceBackup {
     pub owner: Certificate,
     /// Held if `file` is the directory's copy.
     fetch_lock: Option<File>,
+    /// In a dry run: the directory of `file`, which is deleted with this.
+    _scratch: Option<TempDir>,
 }
 
 impl SourceBackup {
@@ -50,6 +53,14 @@ impl SourceBackup {
         };
         let (directory, name) =
             location.split_last().ok_or_else(|| usage!("{location} names no backup"))?;
+        let scratch = owner_dir
+            .is_dry_run()
+            .then(TempDir::new)
+            .transpose()
+            .map_err(Error::io("cannot make a temporary directory"))?;
+        let owner_dir = &scratch
+            .as_ref()
+            .map_or_else(|| owner_dir.clone(), |it| OwnerDir::at(&it.path().join("fetched")));
         create_private_dir(owner_dir.dir())?;
         let (lock, file) =
             (owner_dir.lock_for_fetched_backup(progress)?, owner_dir.fetched_backup());
@@ -59,7 +70,11 @@ impl SourceBackup {
         Storage::open(&directory)
             .and_then(|it| it.get(name, &file))
             .map_err(Error::io(location.to_string()))?;
-        Ok(Self { fetch_lock: Some(lock), ..Self::read(&file, location.to_string(), settings)? })
+        Ok(Self {
+            fetch_lock: Some(lock),
+            _scratch: scratch,
+            ..Self::read(&file, location.to_string(), settings)?
+        })
     }
 
     /// Deletes the directory's copy. After a failure it stays, because key holders need its shares.
@@ -78,7 +93,7 @@ impl SourceBackup {
         {
             bail!("{name} is not a backup of a cluster under {}", ca.display());
         }
-        Ok(Self { name, file: file.to_owned(), header, owner, fetch_lock: None })
+        Ok(Self { name, file: file.to_owned(), header, owner, fetch_lock: None, _scratch: None })
     }
 
     /// Whether its cluster was under this kit's CA, or a predecessor's.

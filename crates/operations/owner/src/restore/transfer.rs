@@ -5,22 +5,23 @@ use std::path::Path;
 
 use ipnet::IpNet;
 use strongroom_crypto::SecretBytes;
+use strongroom_description::{ClusterDescription, GatewayKind, HsmDescription};
 use strongroom_files::{hex, pem};
 use strongroom_hsm::BackupDescription;
+use strongroom_kit::verification::verify_backup;
 use strongroom_pki::{Certificate, ClusterClaims, calendar};
+use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::admin::BackupTransfer;
-use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, OwnerDir};
-use strongroom_provisioner::driver::server_protocol::ServerRequest;
+use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::{Driver as _, ServerClient};
 use strongroom_provisioner::operations::drill::backup_age;
-use strongroom_provisioner::reconcile::servers;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_wire::backup::{BackupContents, SuccessorOptions};
 
+use super::RestoreCommand;
 use super::copy::MaskingKeySource;
 use super::record::RestoreRecord;
 use super::source::SourceBackup;
-use super::{RestoreCommand, first_hsm};
 use crate::OwnerSession;
 
 /// A backup that has passed the checks that need no new server.
@@ -31,22 +32,23 @@ pub(super) struct PreparedBackup {
     /// Its cluster was under the kit that the owner has given.
     pub is_under_kit: bool,
     /// That kit's holders.
-    pub holders: strongroom_provisioner::kit::KitHolders,
+    pub holders: strongroom_kit::KitHolders,
+    /// The CA of the kit before its own.
+    pub former_ca: Option<Certificate>,
     pub masking: Option<MaskingKeySource>,
 }
 
 pub(super) fn run(
     command: &RestoreCommand<'_>,
     session: &OwnerSession,
-    description: &mut ClusterDescription,
+    (description, first): (&mut ClusterDescription, &HsmDescription),
     backup: PreparedBackup,
 ) -> Result {
     let RestoreCommand { settings, prompts, progress, .. } = *command;
     let OwnerSession { dir: owner_dir, kit } = session;
-    let PreparedBackup { source, file_key, is_under_kit, masking, .. } = backup;
-    let first = first_hsm(description)?.clone();
+    let PreparedBackup { source, file_key, is_under_kit, masking, former_ca, .. } = backup;
     let server =
-        ServerClient::of(owner_dir, &first).ok_or_else(|| Error::unknown_hsm(&first.hsm_id))?;
+        ServerClient::of(owner_dir, first).ok_or_else(|| Error::unknown_hsm(&first.hsm_id))?;
     let (info, location) = (server.call(&ServerRequest::Describe)?, server.location());
     if info.is_version_0_3() {
         if settings.copy.is_some() {
@@ -65,14 +67,18 @@ pub(super) fn run(
     let contents = server.connect()?.transfer_backup(&source.file, &transfer)?;
 
     // The header's owner is the one that was expected, but only the contents are authentic.
-    let certificate = servers::verify_backup(&contents, &source.owner, &source.header.cluster_id)?;
+    let verified =
+        verify_backup(&contents, (&source.owner, former_ca.as_ref()), &source.header.cluster_id)?;
     progress.step(format_args!("{} checked: all of its keys decrypt", source.name));
-    show(&contents, &source.header, &certificate, !is_under_kit, progress)?;
+    show(&contents, &source.header, &verified.certificate, !is_under_kit, progress)?;
     if source.is_under(kit) && !kit.has_ca(&source.owner) {
         progress.step(
             "! this backup is from before `kit rotate`, and the former kit can forge such a backup. It brings back the \
              passwords, access keys and KMIP CA of its time",
         );
+    }
+    if verified.is_signed_by_former_kit {
+        progress.step("! this backup is from an unfinished `kit rotate`, and the former kit can forge such a backup");
     }
     if !settings.clear_security_group {
         check_security_group(&contents, info.caller)?;

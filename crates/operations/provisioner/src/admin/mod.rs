@@ -16,6 +16,8 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use strongroom_description::HsmDescription;
+use strongroom_protocols::message_kinds::refusal_kind;
 use strongroom_wire::admin::{
     AddHsm, AddHsmReply, AdminOperation, AdminReply, AdminRequest, ConfirmClock, DeviceInfo,
     Initialize, Join, Leave, Load, LoadReply, ManagementLog, ManagementLogReply, RaiseLevel,
@@ -24,16 +26,14 @@ use strongroom_wire::admin::{
 };
 use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::message::ClusterCsr;
+use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::{API_LEVEL_MAX, frame};
 
 pub use self::backup::{BackupTransfer, RESTORE_TIMEOUT};
 pub use self::ownership::ownership_of;
-pub use self::status::{
-    CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment, impairment_problem, state_text,
-};
+pub use self::status::{CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment, impairment_problem};
 use crate::certificates::pinned_tls;
-use crate::directory::{HostDir, HsmDescription};
-use crate::message_kinds::AdminFailure;
+use crate::directory::HostDir;
 use crate::{Error, Result, certificates};
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -90,7 +90,7 @@ impl AdminClient {
     }
 
     /// Takes an authenticated stream to the HSM, and checks the HSM's id.
-    pub(crate) fn over(
+    pub fn over(
         stream: StreamOwned<ClientConnection, TcpStream>,
         hsm: &HsmDescription,
     ) -> Result<Self> {
@@ -261,10 +261,10 @@ impl AdminClient {
         if reply.error.is_empty() {
             return Ok(reply);
         }
-        Err(match AdminFailure::of(&reply.error) {
-            AdminFailure::Panic => unreachable(&self.hsm, &reply.error),
-            AdminFailure::NoBackupRecipient => Error::NoBackupRecipient(reply.error),
-            AdminFailure::Refused => Error::Refused(reply.error),
+        Err(match refusal_kind(reply.error_kind(), &reply.error) {
+            // The HSM closes the connection.
+            RefusalKind::Panic => unreachable(&self.hsm, &reply.error),
+            kind => Error::Refused(kind, reply.error),
         })
     }
 

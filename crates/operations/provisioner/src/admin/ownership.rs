@@ -1,15 +1,16 @@
 //! The requests about the owner's settings of a cluster of servers.
 
 use prost::Message as _;
+use strongroom_kit::RecoveryKit;
 use strongroom_pki::calendar;
 use strongroom_vault::level::HAS_OWNERSHIP;
 use strongroom_wire::admin::{AdminOperation, StatusReply};
 use strongroom_wire::ownership::{
-    CatchUp, Ownership, RESET_PASSWORD_INFO, RecordCaller, ResetAdminPassword, SetOwnership,
+    AccessList, CatchUp, ListAccess, Ownership, RESET_GATEWAY_INFO, RESET_PASSWORD_INFO,
+    RecordCaller, ResetAdminPassword, ResetGatewayUser, SetOwnership,
 };
 
 use super::AdminClient;
-use crate::kit::RecoveryKit;
 use crate::{Result, bail};
 
 /// The owner's settings in a status.
@@ -58,6 +59,33 @@ impl AdminClient {
             ResetAdminPassword { name: name.to_owned(), sealed_password, signature: Vec::new() };
         request.signature = kit.customer_ca().sign_message(&request.statement(kit.cluster_id()))?.1;
         self.call(AdminOperation::ResetAdminPassword(request)).map(drop)
+    }
+
+    /// Creates a gateway's user, or sets its password, unlocks it and ends its logins by password. It
+    /// fails if the user has changed since `status`.
+    pub fn reset_gateway_user(
+        &mut self,
+        kit: &RecoveryKit,
+        status: &StatusReply,
+        name: &str,
+        password: &[u8],
+    ) -> Result {
+        let users = &status.gateway_users;
+        let mut request = ResetGatewayUser {
+            name: name.to_owned(),
+            epoch: users.iter().find(|user| user.name == name).map_or(0, |user| user.epoch),
+            sealed_password: self.seal_to_hsm(RESET_GATEWAY_INFO, password)?,
+            signature: Vec::new(),
+        };
+        request.signature = kit.customer_ca().sign_message(&request.statement(kit.cluster_id()))?.1;
+        self.call(AdminOperation::ResetGatewayUser(request)).map(drop)
+    }
+
+    /// What gives access to the cluster beside its kit.
+    pub fn list_access(&mut self) -> Result<AccessList> {
+        self.call(AdminOperation::ListAccess(ListAccess {}))?
+            .access
+            .ok_or_else(|| self.incomplete_reply())
     }
 
     /// The status, with all changes that the cluster has committed.

@@ -1,7 +1,7 @@
 //! What an HSM's status means, in words for the operator.
 
 use strongroom_pki::calendar;
-use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::{Problem, ProblemKind};
 
 use crate::directory::ClusterDir;
@@ -52,17 +52,6 @@ pub fn impairment_problem(cluster_dir: &ClusterDir, hsm: &StatusReply) -> Option
         _ => ProblemKind::DiskFull,
     };
     Some(Problem::new(kind, message))
-}
-
-/// Completes "the HSM is …".
-pub fn state_text(state: HsmState) -> &'static str {
-    match state {
-        HsmState::Serving => "serving",
-        HsmState::Waiting => "waiting to join a cluster",
-        HsmState::CatchingUp => "catching up",
-        HsmState::CutOff => "cut off from the majority",
-        HsmState::Retired => "no longer a member of the cluster",
-    }
 }
 
 /// A leader whose clock is off by more than this hands over.

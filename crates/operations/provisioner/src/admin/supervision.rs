@@ -4,6 +4,7 @@ use prost::Message as _;
 use strongroom_crypto::sealing::seal_to;
 use strongroom_wire::admin::{AdminOperation, DeviceStatement};
 use strongroom_wire::message::{Operation, Outcome, Reply, Request};
+use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::supervision::{
     ADMIN_PASSWORD_INFO, Activate, DueIssuers, FetchedIssuerKeys, IssuerSource,
     OpenGatewayPassword, OwnAuditLog,
@@ -45,7 +46,11 @@ impl AdminClient {
         let reply = reply
             .and_then(|reply| Reply::decode(reply.as_slice()).ok())
             .ok_or_else(|| self.incomplete_reply())?;
-        if reply.status == 0 { Ok(reply.outcome) } else { Err(Error::Refused(reply.message)) }
+        if reply.status == 0 {
+            Ok(reply.outcome)
+        } else {
+            Err(Error::Refused(RefusalKind::Other, reply.message))
+        }
     }
 
     /// Decrypts the PIN of the KMS gateway beside this HSM.

@@ -3,10 +3,8 @@
 //! Only a region of `up` has customerCA's key here. For servers it is in the recovery kit. Otherwise the owner signs elsewhere, with a key that no HSM's
 //! host sees; `docs/spec/wire.md` has the `openssl` commands.
 
-pub mod csr;
 pub mod expiry;
 pub mod pinned_tls;
-pub mod resign;
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -17,14 +15,14 @@ use rcgen::{
 };
 use rustls::pki_types::CertificateDer;
 use strongroom_files::{key, pem};
+use strongroom_kit::RecoveryKit;
+use strongroom_kit::csr::{ClusterRequest, P256PublicKey, distinguished_name};
 use strongroom_pki::Certificate;
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
-use crate::certificates::csr::{ClusterRequest, P256PublicKey, distinguished_name};
 use crate::directory::{ClusterDir, KeyFiles, read_file};
 use crate::driver::OperatorCommands;
-use crate::kit::RecoveryKit;
 use crate::{Error, Result};
 
 /// The validity of a trial region's certificates.
@@ -89,7 +87,7 @@ pub(crate) fn sign_cluster(files: &KeyFiles, request: &str) -> Result<String> {
 ///
 /// # Errors
 /// If it is not a certificate.
-pub(crate) fn key_of(certificate: &str) -> Result<[u8; 32], Error> {
+pub fn key_of(certificate: &str) -> Result<[u8; 32], Error> {
     let bad = |problem: String| Error::Certificate { what: "cluster certificate", problem };
     let der = pem::certificate(certificate.as_bytes()).map_err(|e| bad(e.to_string()))?;
     let certificate = Certificate::from_der(&der).map_err(|e| bad(e.to_string()))?;

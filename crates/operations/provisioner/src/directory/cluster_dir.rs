@@ -18,9 +18,11 @@
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{ClusterDescription, DevCredentials, HostDir, KeyFiles, read_json, write_json};
+use strongroom_description::ClusterDescription;
+
+use super::{DevCredentials, HostDir, KeyFiles, read_json, write_json};
 use crate::driver::{CallerIdentity, DeploymentMode};
 use crate::{Error, Result};
 
@@ -33,6 +35,8 @@ pub struct ClusterDir {
     host_dir: HostDir,
     /// With what this command calls servers, if not with the directory's own certificates.
     pub(super) caller: Option<Arc<CallerIdentity>>,
+    /// In a dry run: the description that was saved last, if any. It never reaches the file.
+    unsaved: Option<Arc<Mutex<Option<ClusterDescription>>>>,
 }
 
 impl ClusterDir {
@@ -42,7 +46,22 @@ impl ClusterDir {
     }
 
     pub(super) fn of(host_dir: HostDir) -> Self {
-        Self { host_dir, caller: None }
+        Self { host_dir, caller: None, unsaved: None }
+    }
+
+    /// The same directory for a dry run. It and its clones keep a changed description in memory.
+    #[must_use]
+    pub fn for_dry_run(&self) -> Self {
+        Self { unsaved: Some(Arc::default()), ..self.clone() }
+    }
+
+    /// Whether no file may be written.
+    pub fn is_dry_run(&self) -> bool {
+        self.unsaved.is_some()
+    }
+
+    fn unsaved(&self) -> Option<MutexGuard<'_, Option<ClusterDescription>>> {
+        self.unsaved.as_ref().map(|it| it.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// How the cluster is run. One that does not exist yet counts as that of `up`.
@@ -63,6 +82,9 @@ impl ClusterDir {
 
     /// `region.json`, `None` if there is no region yet.
     pub fn find(&self) -> Result<Option<ClusterDescription>> {
+        if let Some(unsaved) = self.unsaved().and_then(|it| it.clone()) {
+            return Ok(Some(unsaved));
+        }
         let mut found: Option<ClusterDescription> = read_json(&self.description_file())?;
         // The directory has the API's id as its name. A clone gets the id here too, before it is restored.
         if let Some(description) = &mut found
@@ -84,6 +106,10 @@ impl ClusterDir {
 
     /// Writes `region.json`.
     pub fn save_description(&self, description: &ClusterDescription) -> Result {
+        if let Some(mut unsaved) = self.unsaved() {
+            *unsaved = Some(description.clone());
+            return Ok(());
+        }
         write_json(&self.description_file(), description)
     }
 
@@ -164,7 +190,8 @@ mod tests {
     use std::net::IpAddr;
 
     use super::*;
-    use crate::directory::{HsmDescription, Login, PendingRemoval};
+    use crate::directory::Login;
+    use strongroom_description::{HsmDescription, PendingRemoval};
 
     #[test]
     fn a_description_survives_its_file() {

@@ -4,8 +4,9 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use strongroom_description::ClusterDescription;
 
-use super::{ClusterDescription, ClusterDir, read_json, write_json};
+use super::{ClusterDir, read_json, write_json};
 use crate::directory::Region;
 use crate::driver::DeploymentMode;
 use crate::{Error, Result, usage};

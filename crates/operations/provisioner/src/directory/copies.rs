@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use super::{ClusterDir, HostDir, HsmDescription, Region, clusters, relocation};
+use strongroom_description::HsmDescription;
+
+use super::{ClusterDir, HostDir, Region, clusters, relocation};
 use crate::admin::AdminClient;
 use crate::driver::{self, Supervisor, has_process_lock};
 use crate::{Error, Result, usage};

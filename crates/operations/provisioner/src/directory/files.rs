@@ -27,7 +27,7 @@ pub fn create_private_dir(path: &Path) -> Result {
         return Ok(());
     }
     if metadata.uid() != rustix::process::geteuid().as_raw() {
-        let cure = if volume::is_in_container() {
+        let cure = if strongroom_hsm::is_in_container() {
             "give the volume to the container's user with `chown`, or to its group with fsGroup"
         } else {
             "run the command as that user"
@@ -89,34 +89,7 @@ impl KeyFiles {
     }
 }
 
-/// Quotes a word for a POSIX shell.
-pub fn shell_quote(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@%+=,".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
-}
-
 /// Reads and parses a file. The error names it.
 pub fn read_file<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, ParseError>) -> Result<T> {
     strongroom_files::read(path, parse).map_err(Error::file(path))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_shell_reads_back_every_word() {
-        for word in ["", "plain/word-1.2", "two words", "it's", "$(reboot)", "`id`", "a;b\n\"c\\"] {
-            let output = std::process::Command::new("sh")
-                .arg("-c")
-                .arg(format!("printf %s {}", shell_quote(word)))
-                .output()
-                .unwrap();
-            assert_eq!(String::from_utf8(output.stdout).unwrap(), word);
-        }
-    }
 }

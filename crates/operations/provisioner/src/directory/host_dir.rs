@@ -8,9 +8,11 @@
 
 use std::path::{Path, PathBuf};
 
+use strongroom_description::HsmDescription;
+use strongroom_files::escape::shell_quote;
 use strongroom_hsm::{DEVICE_CERTIFICATE_FILE, LOG_FILE, RollbackMarker, ZEROISED_FILE};
 
-use super::{HsmDescription, KeyFiles, Region, shell_quote};
+use super::{KeyFiles, Region};
 use crate::driver::Process;
 use crate::{Result, bail};
 

@@ -6,11 +6,12 @@
 
 use std::path::Path;
 
+use strongroom_description::HsmDescription;
 use strongroom_hsm::{BACKUP_KEY_FILE, RollbackMarker};
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::position::DiskPosition;
 
-use super::{HostDir, HsmDescription, Region, create_private_dir, read_json};
+use super::{HostDir, Region, create_private_dir, read_json};
 use crate::{Error, Result, usage};
 
 const HAS_BACKUP_KEY: &str = "has-backup-key";

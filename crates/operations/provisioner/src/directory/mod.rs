@@ -1,4 +1,4 @@
-//! The directories that Strongroom keeps, a type for each, and the content of `region.json`.
+//! The directories that Strongroom keeps, a type for each.
 //!
 //! ```text
 //! HostDir              HSM processes: a server's directory, or a host agent's
@@ -14,30 +14,21 @@ pub mod addresses;
 mod cluster_dir;
 pub mod clusters;
 pub mod copies;
-mod description;
+mod dev_credentials;
 mod files;
-mod gateway_kind;
 mod host_dir;
 mod lock;
 pub mod markers;
 mod owner_dir;
 mod region;
 pub mod relocation;
-mod server;
 mod stored_secret;
 pub mod volume;
 
 pub use self::cluster_dir::{ClusterDir, FIRST_SIGNATURE_FILE};
-pub use self::description::{
-    ClusterDescription, DevCredentials, GatewayDescription, HsmDescription, Login, PendingRemoval,
-    ServerDescription,
-};
-pub use self::files::{
-    KeyFiles, create_private_dir, read_file, read_json, shell_quote, write_json,
-};
-pub use self::gateway_kind::GatewayKind;
+pub use self::dev_credentials::{DevCredentials, Login};
+pub use self::files::{KeyFiles, create_private_dir, read_file, read_json, write_json};
 pub use self::host_dir::HostDir;
 pub use self::owner_dir::OwnerDir;
 pub use self::region::Region;
-pub use self::server::ServerLocation;
 pub use self::stored_secret::{StoredSecret, log_in_admin};

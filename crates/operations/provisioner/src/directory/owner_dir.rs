@@ -14,11 +14,12 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use strongroom_kit::RecoveryKit;
+use strongroom_kit::callers::CallerRole;
+
 use super::{ClusterDir, KeyFiles};
 use crate::Result;
 use crate::driver::{CallerIdentity, DeploymentMode};
-use crate::kit::RecoveryKit;
-use crate::kit::callers::CallerRole;
 
 /// The [`ClusterDir`] of a cluster of servers. No HSM runs from it.
 #[derive(Clone, Debug)]
@@ -46,6 +47,12 @@ impl OwnerDir {
         let mut cluster_dir = self.0.clone();
         cluster_dir.caller = Some(Arc::new(CallerIdentity::of_owner(kit)?));
         Ok(Self(cluster_dir))
+    }
+
+    /// See [`ClusterDir::for_dry_run`].
+    #[must_use]
+    pub fn with_dry_run(self, is_dry_run: bool) -> Self {
+        if is_dry_run { Self(self.0.for_dry_run()) } else { self }
     }
 
     /// Where `init` writes the recovery kit.

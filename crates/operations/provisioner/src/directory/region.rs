@@ -11,7 +11,9 @@
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 
-use super::{ClusterDescription, ClusterDir, HostDir};
+use strongroom_description::ClusterDescription;
+
+use super::{ClusterDir, HostDir};
 use crate::Result;
 
 /// The directory of a region. It is also the [`ClusterDir`] of the cluster that `up` makes, if there is one.

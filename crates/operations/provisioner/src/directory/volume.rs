@@ -11,22 +11,16 @@ use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use rustix::process::{getegid, geteuid, getgroups};
+use strongroom_hsm::is_in_container;
 
 use crate::{Error, Result};
 
-/// The image sets this to 1, so it also holds if a pod replaces the entry point.
-const CONTAINER_VARIABLE: &str = "STRONGROOM_CONTAINER";
 const ROOT: u32 = 0;
 const GROUP_WRITE: u32 = 0o020;
 const OTHERS_WRITE: u32 = 0o002;
 const OTHERS_SEARCH: u32 = 0o001;
 const GROUP_AND_OTHERS: u32 = 0o077;
 const OWNER: u32 = 0o700;
-
-/// Whether this process runs in the container image.
-pub fn is_in_container() -> bool {
-    std::env::var_os(CONTAINER_VARIABLE).is_some_and(|value| value == "1")
-}
 
 /// In a container, takes back the rights that the engine has given others on this directory and its files.
 ///

@@ -6,14 +6,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_monitoring::HostReport;
+use strongroom_protocols::agent::{AgentReply, AgentRequest};
 
 use super::{Driver, HostRegistry, StartOutcome, Supervisor, mirror};
 use crate::admin::AdminClient;
-use crate::directory::{
-    ClusterDescription, ClusterDir, HsmDescription, create_private_dir, markers, read_file,
-};
-use crate::driver::agent_protocol::{AgentReply, AgentRequest, unexpected_reply};
+use crate::directory::{ClusterDir, create_private_dir, markers, read_file};
 use crate::{Error, Result};
 
 /// TCP repeats a lost first packet after a second.
@@ -130,5 +129,15 @@ impl AgentClient<'_> {
         )?;
         mirror(&cluster_dir.zeroised_record(hsm), files.zeroised.as_deref())?;
         Ok(files.ran)
+    }
+}
+
+/// The error for a reply of the wrong kind.
+pub(super) fn unexpected_reply(host: &str) -> Error {
+    Error::Host {
+        host: host.to_owned(),
+        problem:
+            "its agent sent an unexpected reply; check that both machines run the same version"
+                .to_owned(),
     }
 }

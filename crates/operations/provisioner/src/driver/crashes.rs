@@ -1,10 +1,11 @@
 //! Finds the panics and crashes of HSMs behind a failed command. Their clients see only a closed connection.
 
+use strongroom_description::HsmDescription;
 use strongroom_hsm::final_errors;
+use strongroom_protocols::message_kinds::mentions_panic;
 
 use crate::Error;
-use crate::directory::{ClusterDir, HsmDescription};
-use crate::message_kinds::mentions_panic;
+use crate::directory::ClusterDir;
 
 /// Puts the HSMs' panics and fatal errors before a command's own error.
 pub fn with_crashes(cluster_dir: &ClusterDir, hsms: &[HsmDescription], error: Error) -> Error {

@@ -1,7 +1,9 @@
 //! The three ways in which a cluster is run, and the commands by which its operator cures a problem in each.
 
+use strongroom_files::escape::shell_quote;
+
 use self::DeploymentMode::{ControlPlane, Servers, Up};
-use crate::directory::{ClusterDir, shell_quote};
+use crate::directory::ClusterDir;
 
 /// Who starts a cluster's HSMs and decides on its members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,11 +14,12 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Child;
 
+use strongroom_description::GatewayKind;
 use strongroom_hsm::{LogDestination, child_environment, start_detached};
 
 use super::Process;
 use crate::Result;
-use crate::directory::{GatewayKind, HostDir, KeyFiles, StoredSecret};
+use crate::directory::{HostDir, KeyFiles, StoredSecret};
 
 /// Events share their disk with the HSMs.
 const EVENTS_MAX_MIB: &str = "256";

@@ -8,11 +8,11 @@ use std::path::Path;
 
 use strongroom_files::{from_hex, hex};
 use strongroom_hsm::{BACKUP_KEY_FILE, BACKUP_KEY_SEAL_FILE};
+use strongroom_protocols::agent::{BackupKeyFiles, HostBackupKey};
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
 use super::EnrolledHost;
-use super::agent_protocol::{BackupKeyFiles, HostBackupKey};
 use crate::certificates::pinned_tls;
 use crate::directory::create_private_dir;
 use crate::{Error, Result, bail, usage};
@@ -117,7 +117,7 @@ fn fingerprint(dir: &Path) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::agent_protocol::HostCapacity;
+    use strongroom_protocols::agent::HostCapacity;
 
     fn host(backup_key: Option<HostBackupKey>) -> EnrolledHost {
         let capacity = HostCapacity { backup_key, ..HostCapacity::default() };

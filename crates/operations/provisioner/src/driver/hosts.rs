@@ -15,14 +15,12 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 use serde::{Deserialize, Serialize};
+use strongroom_description::HsmDescription;
+use strongroom_protocols::agent::{AgentReply, AgentRequest, HostCapacity, LINE_BYTES_MAX};
 
 use crate::certificates::pinned_tls;
-use crate::directory::{
-    ClusterDir, HsmDescription, KeyFiles, create_private_dir, read_json, write_json,
-};
-use crate::driver::agent_protocol::{
-    AgentReply, AgentRequest, HostCapacity, LINE_BYTES_MAX, unexpected_reply,
-};
+use crate::directory::{ClusterDir, KeyFiles, create_private_dir, read_json, write_json};
+use crate::driver::agent_client::unexpected_reply;
 use crate::{Error, Result, certificates};
 
 /// A first packet that is lost is sent again after a second.

@@ -6,10 +6,8 @@
 //! [`Backoff`] spaces the restarts of a process on this machine, and [`GatewayDirectory`] starts a gateway there.
 
 mod agent_client;
-pub mod agent_protocol;
 mod backoff;
 pub mod crashes;
-pub mod deadline_stream;
 mod deployment;
 mod gateway;
 pub mod host_backup_key;
@@ -18,13 +16,13 @@ pub mod other_clusters;
 mod process;
 mod server_client;
 mod server_connection;
-pub mod server_protocol;
 pub mod supervisor;
 
 use std::path::Path;
 use std::process::Child;
 use std::thread;
 
+use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_monitoring::HostReport;
 use strongroom_wire::admin::StatusReply;
 
@@ -40,7 +38,7 @@ pub(crate) use self::server_connection::CallerIdentity;
 pub use self::server_connection::{ServerConnection, ServerIdentity};
 pub use self::supervisor::Supervisor;
 use crate::admin::AdminClient;
-use crate::directory::{ClusterDescription, ClusterDir, HostDir, HsmDescription};
+use crate::directory::{ClusterDir, HostDir};
 use crate::{Error, Result};
 
 /// Tells an HSM its cluster's id in the API. An option would stop an older program that was installed meanwhile.

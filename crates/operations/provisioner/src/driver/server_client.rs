@@ -5,14 +5,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
 use strongroom_monitoring::HostReport;
+use strongroom_protocols::server::{ServerInfo, ServerReply, ServerRequest};
 
-use super::server_protocol::{ServerInfo, ServerReply, ServerRequest};
 use super::{Driver, ServerConnection, ServerIdentity, StartOutcome, Supervisor, mirror};
 use crate::admin::AdminClient;
-use crate::directory::{
-    ClusterDescription, ClusterDir, HsmDescription, ServerLocation, create_private_dir,
-};
+use crate::directory::{ClusterDir, create_private_dir};
 use crate::{Error, Result};
 
 /// The time for a server to come back after it was told to restart.
@@ -78,6 +77,9 @@ impl<'a> ServerClient<'a> {
 
     fn mirror_files(&self, info: &ServerInfo) -> Result {
         let Self { cluster_dir, hsm, .. } = self;
+        if cluster_dir.is_dry_run() {
+            return Ok(());
+        }
         create_private_dir(&cluster_dir.hsm_dir(hsm))?;
         let certificate = info.device_certificate.as_ref().map(String::as_bytes);
         mirror(&cluster_dir.device_certificate(hsm), certificate)?;

@@ -8,19 +8,20 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use strongroom_description::ServerLocation;
+use strongroom_kit::RecoveryKit;
+use strongroom_kit::callers::CallerRole;
+use strongroom_kit::certificates::claimed_hsm_id;
 use strongroom_pki::Certificate;
-use strongroom_wire::PORT_SUPERVISOR;
-
-use super::server_protocol::{
+use strongroom_protocols::server::{
     ClaimToken, ProverSide, ServerGreeting, ServerInfo, ServerReply, ServerRequest, StoredBackup,
-    TokenProof, channel_binding, read_line, write_line,
+    TokenProof, channel_binding, read_line, read_refusal_kind, write_line,
 };
+use strongroom_wire::PORT_SUPERVISOR;
+use strongroom_wire::refusal::RefusalKind;
+
 use crate::certificates::{self, pinned_tls};
-use crate::directory::{ClusterDir, OwnerDir, ServerLocation};
-use crate::kit::RecoveryKit;
-use crate::kit::callers::CallerRole;
-use crate::kit::certificates::claimed_hsm_id;
-use crate::message_kinds::OTHER_KIT;
+use crate::directory::{ClusterDir, OwnerDir};
 use crate::{Error, Result, usage};
 
 /// TCP repeats a lost first packet after a second.
@@ -33,6 +34,10 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(120);
 /// A backup of a million keys has half a gigabyte.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+const OTHER_KIT: &str = "it is of this cluster, but under another recovery kit. After `strongroom kit rotate`, use \
+    the new kit or a credential from it. If that command was interrupted, repeat it; of two at once, only one's kit counts. \
+    A server that was no member then stays under the old kit: stop it and empty its --dir";
 
 /// Who has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,19 +79,21 @@ impl ServerConnection {
         let certificate = shown
             .and_then(|der| Certificate::from_der(der).ok())
             .ok_or_else(|| unreachable(io::Error::other("it shows no certificate")))?;
-        let refused = |problem: String| Error::of_server(&server, problem);
+        let refused = |kind, problem: &str| Error::of_server(&server, kind, problem);
         let identity = match (greeting, claimed_hsm_id(&certificate, &customer_ca)) {
             (ServerGreeting::Unclaimed, _) => ServerIdentity::Unclaimed,
             (ServerGreeting::Ready, Some(hsm_id)) => ServerIdentity::Claimed(hsm_id),
-            (ServerGreeting::Refused(problem), Some(_)) => return Err(refused(problem)),
+            (ServerGreeting::Refused(problem), Some(_)) => {
+                return Err(refused(read_refusal_kind(&mut stream, &problem), &problem));
+            }
             (_, None) if has_other_kit(&certificate, &customer_ca) => {
-                return Err(refused(OTHER_KIT.to_owned()));
+                return Err(refused(RefusalKind::OtherKit, OTHER_KIT));
             }
             (_, None) => {
                 return Err(refused(
+                    RefusalKind::CallerInvalid,
                     "it belongs to another owner or cluster. Check the name. Only if nobody needs that cluster, stop it and empty its --dir, \
-                     which destroys its keys"
-                        .to_owned(),
+                     which destroys its keys",
                 ));
             }
         };
@@ -128,7 +135,10 @@ impl ServerConnection {
             read_line(&mut self.stream)
         };
         match exchange().map_err(|e| unreachable(&self.server, &e))? {
-            ServerReply::Refused(problem) => Err(Error::of_server(&self.server, problem)),
+            ServerReply::Refused(problem) => {
+                let kind = read_refusal_kind(&mut self.stream, &problem);
+                Err(Error::of_server(&self.server, kind, problem))
+            }
             reply => Ok(reply),
         }
     }
@@ -152,7 +162,7 @@ impl ServerConnection {
     /// The error for a reply of the wrong kind.
     pub fn unexpected_reply(&self) -> Error {
         let problem = "its reply is unexpected; check that both machines run the same version";
-        Error::of_server(&self.server, problem)
+        Error::of_server(&self.server, RefusalKind::Other, problem)
     }
 
     /// The stream, for what follows the reply.
@@ -204,7 +214,7 @@ fn identity(cluster_dir: &ClusterDir) -> Result<CallerIdentity> {
     Ok(CallerIdentity { customer_ca, tls })
 }
 
-/// For a message alone: the names of a cluster's CAs all end with its id.
+/// This proves nothing, so it may only stop a command. The names of a cluster's CAs all end with its id.
 fn has_other_kit(server: &Certificate, customer_ca: &Certificate) -> bool {
     let cluster_id = customer_ca.common_name().and_then(|name| name.rsplit(' ').next());
     server.common_name().is_some_and(|name| name.starts_with("Strongroom server "))

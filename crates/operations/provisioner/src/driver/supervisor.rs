@@ -6,21 +6,20 @@ use std::path::Path;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
+use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_files::escape::shell_quote;
 use strongroom_hsm::{
     DiskReserve, LogDestination, child_environment, log_tail, mode_name, passphrase_credential,
     start_detached,
 };
 use strongroom_monitoring::HostReport;
 use strongroom_seal::write_atomically;
+use strongroom_seal_providers::SealSetting;
 
 use super::process::{has_process_lock, is_locked};
 use super::{Driver, Process, StartOutcome};
 use crate::admin::AdminClient;
-use crate::directory::{
-    ClusterDescription, HostDir, HsmDescription, StoredSecret, copies, create_private_dir, markers,
-    shell_quote,
-};
-use crate::seal::SealSetting;
+use crate::directory::{HostDir, StoredSecret, copies, create_private_dir, markers};
 use crate::{Error, Result, bail, usage};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -93,7 +92,7 @@ impl Driver for Supervisor<'_> {
 
     fn force_stop(&self) -> Result {
         match self.stop() {
-            Err(Error::Program { .. } | Error::Refused(_) | Error::Unreachable { .. }) => {
+            Err(Error::Program { .. } | Error::Refused(..) | Error::Unreachable { .. }) => {
                 let Some(process) = self.process() else { return Ok(()) };
                 process.kill()?;
                 process.wait_for_exit(EXIT_TIMEOUT).map(drop)

@@ -5,17 +5,18 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use strongroom_crypto::SecretBytes;
 use strongroom_hsm::{BackupDescription, describe_backup, open_backup_file_key};
+use strongroom_kit::RecoveryKit;
+use strongroom_kit::verification::verify_backup;
 use strongroom_monitoring::DrillResult;
 use strongroom_pki::calendar;
+use strongroom_protocols::server::ServerRequest;
 use strongroom_wire::backup::BackupContents;
 
 use super::temporary_cluster::TemporaryCluster;
 use crate::admin::BackupTransfer;
 use crate::directory::{ClusterDir, write_json};
-use crate::driver::server_protocol::ServerRequest;
 use crate::driver::{self, ServerClient};
-use crate::kit::RecoveryKit;
-use crate::reconcile::{members, servers};
+use crate::reconcile::members;
 use crate::{Error, Progress, Result};
 
 /// Restores a backup into a throw-away cluster. Prints the outcome, and notes it for the console.
@@ -82,7 +83,8 @@ fn restore_and_compare(
     let temporary = TemporaryCluster::new(cluster_dir, &description)?;
     let contents = temporary.restore(file, &transfer(true))?;
     if let Some(kit) = kit {
-        servers::verify_backup(&contents, &kit.customer_ca().certificate, kit.cluster_id())?;
+        let former_ca = kit.predecessor().map(|it| &it.customer_ca().certificate);
+        verify_backup(&contents, (&kit.customer_ca().certificate, former_ca), kit.cluster_id())?;
     }
     let BackupContents { users, objects, digest, .. } = &contents;
     progress.step(format_args!(

@@ -8,4 +8,3 @@ pub mod remove;
 pub mod renew;
 pub mod temporary_cluster;
 pub mod upgrade;
-mod upgrade_lock;

@@ -4,13 +4,14 @@
 
 use std::path::{Path, PathBuf};
 
+use strongroom_description::HsmDescription;
+use strongroom_kit::RecoveryKit;
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{HsmState, RecoverySignature, RecoveryStatementReply, StatusReply};
 
 use crate::admin::AdminClient;
-use crate::directory::{ClusterDir, HsmDescription, clusters, read_file};
+use crate::directory::{ClusterDir, clusters, read_file};
 use crate::driver::OperatorCommands;
-use crate::kit::RecoveryKit;
 use crate::{Error, Progress, Result, certificates, driver, usage};
 
 /// What the operator asks for.
@@ -113,7 +114,7 @@ fn prepare(
         let mut admin = driver::connect(cluster_dir, hsm)?;
         match admin.recovery_statement(ids.clone()) {
             Ok(reply) => return Ok((admin, reply)),
-            Err(e @ Error::Refused(_)) => refused = e,
+            Err(e @ Error::Refused(..)) => refused = e,
             Err(e) => return Err(e),
         }
     }

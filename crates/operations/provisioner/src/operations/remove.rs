@@ -1,24 +1,19 @@
 //! Takes one HSM out of its cluster. If a later step fails, the next `up` finishes it.
 
+use strongroom_description::{ClusterDescription, HsmDescription, PendingRemoval};
 use strongroom_hsm::{is_incomplete_zeroisation, new_hsm_id};
+use strongroom_planner::mismatches::check_left_by_force;
 use strongroom_wire::admin::{HsmState, StatusReply};
 
 use crate::admin::impairment;
-use crate::directory::{ClusterDescription, ClusterDir, HsmDescription, PendingRemoval};
-use crate::driver::{OperatorCommands, ServerClient};
-use crate::kit::RecoveryKit;
+use crate::directory::ClusterDir;
+use crate::driver::OperatorCommands;
 use crate::reconcile::{Reconciler, removal};
 use crate::{Error, Progress, Result, bail, driver};
 
-/// Removes an HSM, by its id or its server's name. With `force`, the cluster takes no receipt and gets a new key.
-/// Other HSMs that are down stay so, and are only reported. On servers, `kit` signs that key.
-pub fn leave(
-    cluster_dir: &ClusterDir,
-    hsm: &str,
-    force: bool,
-    kit: Option<&RecoveryKit>,
-    progress: &Progress,
-) -> Result {
+/// Removes an HSM of a region. With `force`, the cluster takes no receipt and gets a new key.
+/// Other HSMs that are down stay so, and are only reported.
+pub fn leave(cluster_dir: &ClusterDir, hsm: &str, force: bool, progress: &Progress) -> Result {
     let mut description = cluster_dir.description()?;
     match description.find_hsm(hsm).map(|hsm| hsm.hsm_id.clone()) {
         Some(hsm_id) => {
@@ -32,7 +27,7 @@ pub fn leave(
             report_departed(cluster_dir, departed, force, progress)?;
         }
     }
-    Reconciler::new(cluster_dir, progress, false).with_kit(kit).finish_removal(&mut description)
+    Reconciler::new(cluster_dir, progress, false).finish_removal(&description)
 }
 
 /// Replaces an HSM with a new one at the same address. The keys come from the others, who need a majority.
@@ -79,32 +74,18 @@ pub fn replace(cluster_dir: &ClusterDir, hsm_id: &str, force: bool, progress: &P
 }
 
 /// For a repeated command. `force` comes too late for an HSM that has given a receipt.
-pub fn report_departed(
+fn report_departed(
     cluster_dir: &ClusterDir,
     hsm: &HsmDescription,
     force: bool,
     progress: &Progress,
 ) -> Result {
     let name = hsm.name();
-    let problem = match &hsm.leaving {
-        None => {
-            Some("through another copy of this directory, so the cluster may have kept its key")
-        }
-        Some(leaving) if leaving.force => None,
-        Some(_) => Some("with a receipt for its secrets, so the cluster has kept its key"),
-    };
-    if force && let Some(problem) = problem {
-        bail!(
-            "{name} has left {problem}. For a new key, run `strongroom replace HSM --force{}` on any member",
-            cluster_dir.dir_option()
-        );
+    if force {
+        check_left_by_force(&name, hsm.leaving.as_ref(), &cluster_dir.dir_option())
+            .map_err(Error::Plan)?;
     }
     progress.step(format_args!("{name} has left the cluster already"));
-    if ServerClient::of(cluster_dir, hsm).is_some_and(|server| server.open().is_ok()) {
-        progress.step(format_args!(
-            "! {name} is not erased, and may have old keys. If nobody needs them, stop the server and empty its --dir"
-        ));
-    }
     Ok(())
 }
 
@@ -137,7 +118,7 @@ pub fn zeroise(
     let replace = OperatorCommands::of(cluster_dir).replace_hsm(hsm_id);
     match (is_complete, result) {
         (Some(true), _) => {}
-        (_, Err(Error::Refused(reason))) if !force => bail!("{}", needs_force(&reason)),
+        (_, Err(Error::Refused(_, reason))) if !force => bail!("{}", needs_force(&reason)),
         (None, Err(error)) => return Err(error),
         (_, result) => bail!(
             "{hsm_id} did not finish its zeroisation, so its secrets may still be on its disk. Check its log, and \

@@ -12,12 +12,14 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{KeyPair, PublicKeyData as _};
 use strongroom_client::config::{Config, ConfigDocument, ConnectTarget, HsmCa};
+use strongroom_description::ClusterDescription;
 use strongroom_files::pem;
+use strongroom_kit::resign;
 use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
 use strongroom_pki::{Certificate, calendar};
 
-use crate::certificates::{expiry, resign};
-use crate::directory::{ClusterDescription, ClusterDir, clusters};
+use crate::certificates::expiry;
+use crate::directory::{ClusterDir, clusters};
 use crate::reconcile::{client_config, members};
 use crate::{Error, Progress, Result, bail, certificates, driver};
 

@@ -14,17 +14,16 @@ use std::time::{Duration, Instant};
 
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Signal, set_parent_process_death_signal};
+use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_hsm::{LogDestination, child_environment, installed_program, new_hsm_id};
+use strongroom_seal_providers::SealSetting;
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::backup::BackupContents;
 use zeroize::Zeroizing;
 
 use crate::admin::{AdminClient, BackupTransfer};
-use crate::directory::{
-    ClusterDescription, ClusterDir, HsmDescription, addresses, create_private_dir,
-};
+use crate::directory::{ClusterDir, addresses, create_private_dir};
 use crate::driver::{self, Process, Supervisor};
-use crate::seal::SealSetting;
 use crate::{Error, Result, bail, certificates, usage};
 
 /// The directory's name, before the drill's process id.

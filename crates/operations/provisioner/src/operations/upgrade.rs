@@ -1,59 +1,50 @@
-//! Restarts a cluster's HSMs one by one with the installed program, so that applications notice nothing.
+//! Restarts a region's HSMs one by one with the installed program, so that applications notice nothing.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_wire::admin::{MemberStatus, StatusReply};
-use strongroom_wire::message::MemberRole;
+use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_planner::missing_for_majority;
 
-use super::upgrade_lock::UpgradeLock;
-use crate::directory::{ClusterDescription, ClusterDir, HsmDescription};
+use crate::directory::ClusterDir;
 use crate::driver::supervisor;
 use crate::reconcile::members;
-use crate::{Error, Progress, Result, bail, driver, service_health};
+use crate::{Error, Progress, Result, bail, driver};
 
 /// The time for HSMs to report their new software's level, and for the leader to hear its members.
 const TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A member that the leader has not heard for this long is not counted on.
-const SILENCE_MS_MAX: u64 = 2_000;
 
 /// Restarts each HSM when all others are well; the leader last, so that it hands over once.
 ///
 /// # Errors
-/// Before a restart that would cost the majority or a gateway, and at the first HSM or gateway that does not come back.
+/// Before a restart that would cost the majority, and at the first HSM that does not come back.
 pub fn rolling_restart(
     cluster_dir: &ClusterDir,
     description: &ClusterDescription,
     hsms: &[HsmDescription],
     progress: &Progress,
 ) -> Result {
-    let wait_until_ready = || {
-        members::wait_until_ready(cluster_dir, &description.cluster_id, hsms, progress)?;
-        service_health::wait_for_gateways(cluster_dir, description)
-    };
-    let mut lock = UpgradeLock::default();
-    let mut begin = || {
-        lock.take(cluster_dir, hsms)?;
+    let wait_until_ready =
+        || members::wait_until_ready(cluster_dir, &description.cluster_id, hsms, progress);
+    let begin = || {
         wait_until_ready()?;
         members::connect_to_leader(cluster_dir, hsms)
     };
-    let (_, status) = begin().map_err(stopped(description, "before its first restart".into()))?;
+    let (_, status) = begin().map_err(stopped("before its first restart".into()))?;
     let leads = |hsm: &&HsmDescription| hsm.hsm_id == status.leader;
     let following = hsms.iter().filter(|hsm| !leads(hsm));
     for hsm in following.chain(hsms.iter().filter(leads)) {
-        let mut prepare = || {
-            lock.take(cluster_dir, hsms)?;
+        let prepare = || {
             wait_until_dispensable(cluster_dir, hsms, hsm)?;
             driver::status(cluster_dir, hsm)
         };
         let id = &hsm.hsm_id;
-        let before = prepare().map_err(stopped(description, format!("before restarting {id}")))?;
+        let before = prepare().map_err(stopped(format!("before restarting {id}")))?;
         let after = restart(cluster_dir, description, hsm)
             .and_then(|()| wait_until_ready())
             .and_then(|()| driver::status(cluster_dir, hsm))
-            .map_err(stopped(description, format!("at the restart of {id}")))?;
-        lock.forget(hsm);
+            .map_err(stopped(format!("at the restart of {id}")))?;
         let (old, new) = (before.release(), after.release());
         progress.step(format_args!("{id} restarted, version {new} (was {old})"));
     }
@@ -108,34 +99,14 @@ fn wait_until_dispensable(
     }
 }
 
-/// The other members that do not vote now, if those that do are no majority. One or two members never are.
-fn missing_for_majority<'a>(leader: &'a StatusReply, restarted: &str) -> Vec<&'a MemberStatus> {
-    let is_voter = |member: &MemberStatus| member.role() != MemberRole::Learner;
-    let is_heard = |member: &MemberStatus| {
-        member.hsm_id == leader.hsm_id
-            || member.last_contact_ms.is_some_and(|ms| ms <= SILENCE_MS_MAX)
-    };
-    let others = leader.members.iter().filter(|member| member.hsm_id != restarted);
-    let (voting, missing): (Vec<_>, Vec<_>) =
-        others.partition(|member| is_voter(member) && is_heard(member));
-    let voters = leader.members.iter().filter(|member| is_voter(member)).count();
-    if leader.members.len() < 3 || voting.len() * 2 > voters { Vec::new() } else { missing }
-}
-
-/// For `map_err`: says how far the upgrade has come, and adds its server to each HSM's id.
-fn stopped(description: &ClusterDescription, when: String) -> impl FnOnce(Error) -> Error {
+/// For `map_err`: says how far the upgrade has come.
+fn stopped(when: String) -> impl FnOnce(Error) -> Error {
     move |error| {
         // It keeps its exit code.
         if error.exit_code() != 1 {
             return error;
         }
-        let mut message = format!("the upgrade has stopped {when}: {error}");
-        for hsm in description.hsms.iter().filter(|hsm| hsm.server.is_some()) {
-            // Only the first: later ones may be part of a command.
-            let named = format!("{} (server {})", hsm.hsm_id, hsm.whereabouts());
-            message = message.replacen(&hsm.hsm_id, &named, 1);
-        }
-        Error::Failed(message)
+        Error::Failed(format!("the upgrade has stopped {when}: {error}"))
     }
 }
 
@@ -184,33 +155,5 @@ pub fn raise_level(
             return Err(Error::Program { program: "the upgrade", problem });
         }
         thread::sleep(POLL_INTERVAL);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// One letter for each member: the leader, a voter, a silent voter, a learner.
-    fn missing(members: &str, restarted: &str) -> Vec<String> {
-        let member = |(at, letter): (usize, char)| MemberStatus {
-            hsm_id: at.to_string(),
-            role: if letter == 'l' { MemberRole::Learner } else { MemberRole::Voter }.into(),
-            last_contact_ms: (letter != 'L').then_some(if letter == 's' { 60_000 } else { 50 }),
-            ..MemberStatus::default()
-        };
-        let members = members.chars().enumerate().map(member).collect();
-        let leader = StatusReply { hsm_id: "0".to_owned(), members, ..StatusReply::default() };
-        missing_for_majority(&leader, restarted).iter().map(|it| it.hsm_id.clone()).collect()
-    }
-
-    #[test]
-    fn restart_needs_a_majority_of_the_other_voters() {
-        for (members, restarted) in [("Lvv", "0"), ("Lvs", "2"), ("Lvvvs", "1"), ("Lv", "1")] {
-            assert!(missing(members, restarted).is_empty(), "{members}");
-        }
-        assert_eq!(missing("Lvs", "1"), ["2"]);
-        assert_eq!(missing("Lvl", "0"), ["2"]);
-        assert_eq!(missing("Lvvs", "1"), ["3"]);
     }
 }

@@ -10,13 +10,14 @@ use std::time::{Duration, Instant};
 use strongroom_client::config::{
     ClusterConfig, ClusterFlag, Config, ConfigDocument, ConnectTarget, ServerAddress, copy_aside,
 };
+use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_seal::write_atomically;
 use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::message::{ClusterPhase, Personality};
 
 use super::{members, users};
-use crate::directory::{ClusterDescription, ClusterDir, HsmDescription};
+use crate::directory::ClusterDir;
 use crate::{Error, Progress, Result, certificates, driver};
 
 /// The time for a rotation after a removal.
@@ -46,7 +47,7 @@ pub fn read(cluster_dir: &ClusterDir) -> Result<Config, strongroom_client::Error
 fn lineage_id(cluster_dir: &ClusterDir, own: &ClusterDescription) -> u64 {
     own.lineage_id.unwrap_or_else(|| {
         let mut statuses = own.hsms.iter().filter_map(|hsm| driver::status(cluster_dir, hsm).ok());
-        statuses.find(members::is_member).map_or(0, |status| status.lineage_id())
+        statuses.find(strongroom_planner::is_member).map_or(0, |status| status.lineage_id())
     })
 }
 
@@ -91,7 +92,7 @@ pub(crate) fn complete(
 }
 
 /// Writes the file. It holds no secret, and its copies are for the programs of other users.
-pub(super) fn write(document: &ConfigDocument) -> Result {
+pub fn write(document: &ConfigDocument) -> Result {
     let path = document.path();
     write_atomically(path, document.to_json().as_bytes())?;
     std::fs::set_permissions(path, Permissions::from_mode(0o644)).map_err(Error::file(path))
@@ -147,7 +148,7 @@ pub fn renew(
     let deadline = Instant::now() + ROTATION_TIMEOUT;
     let request = loop {
         match leader.cluster_request() {
-            Err(Error::Refused(_)) if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
+            Err(Error::Refused(..)) if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
             other => break other?,
         }
     };
@@ -185,7 +186,7 @@ pub fn renew(
 
 /// Waits until no HSM shows an older key: the pin for that is taken away next. One that does not answer
 /// now shows the new key when it has caught up.
-pub(super) fn wait_until_shown(key: &[u8; 32], cluster: &ClusterConfig) {
+pub fn wait_until_shown(key: &[u8; 32], cluster: &ClusterConfig) {
     let deadline = Instant::now() + ROTATION_TIMEOUT;
     let is_older = |server: &ServerAddress| {
         strongroom_client::identify(cluster, server).is_ok_and(|who| who.cluster_key != *key)

@@ -7,14 +7,16 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_kit::RecoveryKit;
+use strongroom_planner::{is_member, with_outdated_membership};
 use strongroom_wire::admin::{Admission, HsmState, StatusReply};
-use strongroom_wire::message::{JoinPolicy, MemberRole};
+use strongroom_wire::message::JoinPolicy;
+use strongroom_wire::refusal::RefusalKind;
 
-use super::mismatches;
-use crate::admin::{AdminClient, impairment, state_text};
-use crate::directory::{ClusterDescription, ClusterDir, HsmDescription};
+use crate::admin::{AdminClient, impairment};
+use crate::directory::ClusterDir;
 use crate::driver::OperatorCommands;
-use crate::kit::RecoveryKit;
 use crate::{Error, Progress, Result, certificates, driver};
 
 /// The time for a cluster to find a leader, or an HSM to be let in.
@@ -79,10 +81,6 @@ pub fn connect_to_leader(
     }
 }
 
-pub(super) fn is_member(status: &StatusReply) -> bool {
-    !matches!(status.state(), HsmState::Waiting | HsmState::Retired)
-}
-
 /// Admits the waiting HSMs.
 ///
 /// # Errors
@@ -90,7 +88,6 @@ pub(super) fn is_member(status: &StatusReply) -> bool {
 pub fn join(
     cluster_dir: &ClusterDir,
     description: &ClusterDescription,
-    kit: Option<&RecoveryKit>,
     progress: &Progress,
 ) -> Result {
     let hsms = description.staying();
@@ -106,58 +103,70 @@ pub fn join(
         return Ok(());
     }
     let (mut leader, status) = connect_to_leader(cluster_dir, &description.hsms)?;
-    let welcomers: Vec<Vec<u8>> =
-        status.members.iter().map(|member| member.fingerprint.clone()).collect();
-    let trust_anchor = trust_anchor(cluster_dir)?;
-    let by_owner = status.join_policy.is_some_and(|policy| policy.policy() == JoinPolicy::Owner);
     let mut approvals = Vec::new();
     for hsm in &waiting {
-        let mut newcomer = driver::connect(cluster_dir, hsm)?;
-        if let Some(problem) =
-            mismatches::too_old(cluster_dir, hsm, &newcomer.status()?, status.level)
-        {
-            let unfinished = "If this command is `init` or `restore`, repeat it instead of `add`";
-            return Err(Error::Multiple(vec![problem, unfinished.to_owned()]));
-        }
-        let certificate = certificates::read_certificate(&cluster_dir.device_certificate(hsm))?;
-        let known = status.members.iter().find(|member| member.hsm_id == hsm.hsm_id);
-        if let Some(known) = known
-            && known.fingerprint != certificates::key_of_device(&certificate)?
-        {
-            return Err(Error::Multiple(vec![format!(
-                "{id} has lost its data, and its new device key is unknown to the cluster: `strongroom \
-                 replace {id}{option}` creates a new HSM in its place",
-                id = hsm.hsm_id,
-                option = cluster_dir.dir_option()
-            )]));
-        }
-        let device = newcomer.device()?;
-        newcomer.join(&description.cluster_id, welcomers.clone(), trust_anchor.clone())?;
-        let endorsement = if by_owner {
-            certificates::endorse(cluster_dir, kit, &certificate)?
-        } else {
-            Vec::new()
-        };
-        let deadline = Instant::now() + LEADER_TIMEOUT;
-        loop {
-            let reply = leader.add(device.clone(), endorsement.clone())?;
-            match reply.admission() {
-                Admission::Welcomed => {
-                    progress.step(format_args!("{} joined the cluster", hsm.hsm_id));
-                    break;
-                }
-                Admission::Waiting => {
-                    approvals.push(format!("{} waits: {}", hsm.hsm_id, reply.message));
-                    break;
-                }
-                Admission::Unreached if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
-                Admission::Unreached => {
-                    return Err(Error::Refused(format!("{}: {}", hsm.hsm_id, reply.message)));
-                }
+        approvals.extend(admit(
+            cluster_dir,
+            &description.cluster_id,
+            (&mut leader, &status),
+            hsm,
+            None,
+            progress,
+        )?);
+    }
+    Error::if_any(approvals)
+}
+
+/// Has the leader, whose `status` this is, admit one waiting HSM. On servers, `kit` endorses it. Returns the approvals that
+/// it still waits for, if any.
+pub fn admit(
+    cluster_dir: &ClusterDir,
+    cluster_id: &str,
+    (leader, status): (&mut AdminClient, &StatusReply),
+    hsm: &HsmDescription,
+    kit: Option<&RecoveryKit>,
+    progress: &Progress,
+) -> Result<Option<String>> {
+    let mut newcomer = driver::connect(cluster_dir, hsm)?;
+    let certificate = certificates::read_certificate(&cluster_dir.device_certificate(hsm))?;
+    let known = status.members.iter().find(|member| member.hsm_id == hsm.hsm_id);
+    if let Some(known) = known
+        && known.fingerprint != certificates::key_of_device(&certificate)?
+    {
+        return Err(Error::Multiple(vec![format!(
+            "{id} has lost its data, and its new device key is unknown to the cluster: `strongroom \
+             replace {id}{option}` creates a new HSM in its place",
+            id = hsm.hsm_id,
+            option = cluster_dir.dir_option()
+        )]));
+    }
+    let device = newcomer.device()?;
+    let welcomers = status.members.iter().map(|member| member.fingerprint.clone()).collect();
+    newcomer.join(cluster_id, welcomers, trust_anchor(cluster_dir)?)?;
+    let endorsement = match status.join_policy.map(|policy| policy.policy()) {
+        Some(JoinPolicy::Owner) => certificates::endorse(cluster_dir, kit, &certificate)?,
+        _ => Vec::new(),
+    };
+    let deadline = Instant::now() + LEADER_TIMEOUT;
+    loop {
+        let reply = leader.add(device.clone(), endorsement.clone())?;
+        match reply.admission() {
+            Admission::Welcomed => {
+                progress.step(format_args!("{} joined the cluster", hsm.hsm_id));
+                return Ok(None);
+            }
+            Admission::Waiting => {
+                return Ok(Some(format!("{} waits: {}", hsm.hsm_id, reply.message)));
+            }
+            Admission::Unreached if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
+            Admission::Unreached => {
+                return Err(Error::Refused(
+                    RefusalKind::Other,
+                    format!("{}: {}", hsm.hsm_id, reply.message),
+                ));
             }
         }
     }
-    Error::if_any(approvals)
 }
 
 /// Waits until all members serve and have caught up, and the voters are stable.
@@ -196,7 +205,8 @@ pub(crate) fn wait_until_ready(
         let has_all = |status: &StatusReply| goal.is_none_or(|goal| status.applied >= goal);
         let catches_up = known().any(|status| status.state() == HsmState::CatchingUp);
         let timeout = if catches_up { CATCH_UP_TIMEOUT } else { LEADER_TIMEOUT };
-        for hsm in with_outdated_membership(hsms, &statuses) {
+        let outdated = with_outdated_membership(&known().collect::<Vec<_>>());
+        for hsm in hsms.iter().filter(|hsm| outdated.contains(&hsm.hsm_id.as_str())) {
             if !reintroduced.contains(&hsm.hsm_id)
                 && reintroduce(cluster_dir, cluster_id, hsm, hsms)?
             {
@@ -204,12 +214,6 @@ pub(crate) fn wait_until_ready(
                 progress.step(format_args!("{} received the current member list", hsm.hsm_id));
             }
         }
-        // Another copy of the directory may have removed a server meanwhile.
-        let has_left = |hsm: &HsmDescription| {
-            hsm.server.as_ref().is_some_and(|server| server.has_joined)
-                && leader
-                    .is_some_and(|it| it.members.iter().all(|member| member.hsm_id != hsm.hsm_id))
-        };
         let behind: Vec<String> = hsms
             .iter()
             .zip(&statuses)
@@ -222,9 +226,8 @@ pub(crate) fn wait_until_ready(
                     HsmState::Serving => {
                         Some("a change of the voting members is still in progress".to_owned())
                     }
-                    state => Some(format!("{} is not ready: {}", hsm.hsm_id, state_text(state))),
+                    state => Some(format!("{} is not ready: {}", hsm.hsm_id, state.description())),
                 },
-                Err(_) if has_left(hsm) => None,
                 Err(e) => Some(e.to_string()),
             })
             .collect();
@@ -247,37 +250,8 @@ pub(super) fn wait_for_stable_voters(cluster_dir: &ClusterDir, hsms: &[HsmDescri
     Ok(())
 }
 
-/// Members that know none of the current voters. They were away while all others were replaced, so they admit no
-/// caller.
-fn with_outdated_membership<'a>(
-    hsms: &'a [HsmDescription],
-    statuses: &[Result<StatusReply>],
-) -> Vec<&'a HsmDescription> {
-    let known = || statuses.iter().filter_map(|status| status.as_ref().ok());
-    let is_current = |status: &&StatusReply| {
-        is_member(status) && !status.witness && status.cut_off_ms == 0 && !status.leader.is_empty()
-    };
-    let Some(leader) = known().find(is_current) else { return Vec::new() };
-    let voters: BTreeSet<&[u8]> = leader
-        .members
-        .iter()
-        .filter(|member| member.role() != MemberRole::Learner)
-        .map(|member| member.fingerprint.as_slice())
-        .collect();
-    let is_outdated = |hsm: &&HsmDescription| {
-        let own = known().find(|status| status.hsm_id == hsm.hsm_id);
-        own.is_some_and(|own| {
-            let others = own.members.iter().filter(|member| member.hsm_id != own.hsm_id);
-            own.state() == HsmState::CutOff
-                && leader.members.iter().any(|member| member.hsm_id == own.hsm_id)
-                && !others.clone().any(|other| voters.contains(other.fingerprint.as_slice()))
-        })
-    };
-    hsms.iter().filter(is_outdated).collect()
-}
-
-/// Welcomes such a member again. Returns whether it accepted.
-fn reintroduce(
+/// Welcomes a member again that knows none of the current voters. Returns whether it accepted.
+pub fn reintroduce(
     cluster_dir: &ClusterDir,
     cluster_id: &str,
     hsm: &HsmDescription,

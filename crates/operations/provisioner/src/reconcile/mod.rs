@@ -1,36 +1,34 @@
-//! The one reconcile loop: makes a cluster match its description, through each HSM's [`Driver`](crate::driver::Driver).
+//! The reconcile loop of a region: makes a cluster match its description, through each HSM's [`Driver`](crate::driver::Driver).
 //!
 //! `up`, `leave`, `replace` and the control plane only write the desired members into `region.json`, and run this. Each
 //! step first checks whether it is done, so the next run finishes an interrupted one.
+//!
+//! The commands for a cluster of servers are planned by `strongroom_planner` instead. Their executor uses the steps here
+//! that admit or remove one HSM.
 
 pub mod client_config;
 pub mod members;
-pub mod mismatches;
 mod owner;
 pub mod removal;
-pub mod servers;
 pub mod users;
 
 use std::collections::BTreeMap;
 use std::process::Child;
 
+use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_hsm::LogDestination;
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::message::ClusterPhase;
 
-use self::owner::ClusterOwner;
-use crate::admin::{impairment, state_text};
-use crate::directory::{ClusterDescription, ClusterDir, HsmDescription};
+use crate::admin::impairment;
+use crate::directory::ClusterDir;
 use crate::driver::{StartOutcome, crashes};
-use crate::kit::RecoveryKit;
 use crate::{Error, Progress, Result, driver};
 
 /// Reconciles one cluster, and keeps the processes that it starts.
 pub struct Reconciler<'a> {
     cluster_dir: &'a ClusterDir,
     progress: &'a Progress,
-    /// It signs for a cluster of servers. Without it, none joins and no new key is certified.
-    kit: Option<&'a RecoveryKit>,
     /// The HSMs that this process has started.
     pub children: Vec<(HsmDescription, Child)>,
     /// The problem of each HSM that takes no part, by id.
@@ -42,20 +40,7 @@ pub struct Reconciler<'a> {
 impl<'a> Reconciler<'a> {
     /// With `foreground`, the HSMs log to this process's standard error, and none may be running yet.
     pub fn new(cluster_dir: &'a ClusterDir, progress: &'a Progress, foreground: bool) -> Self {
-        Self {
-            cluster_dir,
-            progress,
-            kit: None,
-            children: Vec::new(),
-            failures: BTreeMap::new(),
-            foreground,
-        }
-    }
-
-    /// The same for the owner of a cluster of servers.
-    #[must_use]
-    pub fn with_kit(self, kit: Option<&'a RecoveryKit>) -> Self {
-        Self { kit, ..self }
+        Self { cluster_dir, progress, children: Vec::new(), failures: BTreeMap::new(), foreground }
     }
 
     /// Starts the HSMs that do not run.
@@ -188,13 +173,13 @@ impl<'a> Reconciler<'a> {
     /// Makes the region match its description: the cluster has its owner, its members and users, and clients know them.
     pub fn reconcile(&mut self, description: &mut ClusterDescription) -> Result {
         let Self { cluster_dir, progress, .. } = *self;
-        initialise(cluster_dir, description, &*self.owner(description), progress)?;
+        initialise(cluster_dir, description, progress)?;
         self.reconcile_members(description)?;
-        self.owner(description).configure_clients(description, progress)
+        owner::configure_clients(cluster_dir, description, progress)
     }
 
     /// After a removal: waits for the voters, reports the members that don't serve, and updates the clients' configuration.
-    pub(crate) fn finish_removal(&self, description: &mut ClusterDescription) -> Result {
+    pub(crate) fn finish_removal(&self, description: &ClusterDescription) -> Result {
         let Self { cluster_dir, progress, .. } = *self;
         members::wait_for_stable_voters(cluster_dir, &description.hsms)?;
         let hsms = &description.hsms;
@@ -202,16 +187,12 @@ impl<'a> Reconciler<'a> {
             match status.map(|status| status.state()) {
                 Ok(HsmState::Serving) => {}
                 Ok(state) => {
-                    progress.step(format_args!("! {} is {}", hsm.name(), state_text(state)))
+                    progress.step(format_args!("! {} is {}", hsm.name(), state.description()))
                 }
                 Err(e) => progress.step(format_args!("! {e}")),
             }
         }
-        self.owner(description).configure_clients(description, progress)
-    }
-
-    fn owner(&self, description: &ClusterDescription) -> Box<dyn ClusterOwner + 'a> {
-        owner::of(self.cluster_dir, description, self.kit)
+        owner::configure_clients(cluster_dir, description, progress)
     }
 
     /// Makes the members match the description, and waits until all have the cluster's state. This is the control
@@ -231,7 +212,7 @@ impl<'a> Reconciler<'a> {
         if ids(description).iter().any(|id| !before.contains(id)) {
             self.start(description)?;
         }
-        members::join(cluster_dir, description, self.kit, progress)?;
+        members::join(cluster_dir, description, progress)?;
         self.exclude_retired(description);
         let running = self.started(description);
         members::update_addresses(cluster_dir, &running)?;
@@ -253,17 +234,8 @@ impl<'a> Reconciler<'a> {
 fn initialise(
     cluster_dir: &ClusterDir,
     description: &ClusterDescription,
-    owner: &dyn ClusterOwner,
     progress: &Progress,
 ) -> Result {
-    if description
-        .hsms
-        .iter()
-        .any(|hsm| hsm.server.as_ref().is_some_and(|server| server.has_joined))
-    {
-        // Else a server could have any key signed, by claiming to have no owner.
-        return Ok(());
-    }
     let mut founder_error = None;
     for (hsm, status) in
         description.hsms.iter().zip(driver::statuses(cluster_dir, &description.hsms))
@@ -282,8 +254,12 @@ fn initialise(
         if founded && status.phase() != ClusterPhase::Uninitialized {
             return Ok(());
         }
-        if founded && owner.accepts_founder(hsm) {
-            return owner.initialise(&mut driver::connect(cluster_dir, hsm)?, progress);
+        if founded {
+            return owner::initialise(
+                cluster_dir,
+                &mut driver::connect(cluster_dir, hsm)?,
+                progress,
+            );
         }
     }
     // Without it there is no cluster, and the next steps would only miss its certificates.

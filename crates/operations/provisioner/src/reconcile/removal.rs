@@ -6,25 +6,24 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_hsm::{RemainingMember, RemovalObstacle, check_remaining};
+use strongroom_description::{ClusterDescription, HsmDescription, PendingRemoval};
+use strongroom_hsm::{RemovalObstacle, check_remaining};
+use strongroom_planner::is_member;
+use strongroom_planner::removal::{
+    NO_RECEIPT, REMOVAL_TIMEOUT, obstacle_timeout, remaining_members,
+};
+use strongroom_protocols::server::ServerRequest;
 use strongroom_vault::level::AGREES_ON_DEPARTURES;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
-use strongroom_wire::message::MemberRole;
 
-use super::members::{LEADER_TIMEOUT, POLL_INTERVAL, connect_to_leader, is_member};
+use super::members::{LEADER_TIMEOUT, POLL_INTERVAL, connect_to_leader};
 use crate::admin::{AdminClient, impairment};
-use crate::directory::{ClusterDescription, ClusterDir, HsmDescription, PendingRemoval};
-use crate::driver::server_protocol::ServerRequest;
+use crate::directory::ClusterDir;
 use crate::driver::{OperatorCommands, ServerClient};
 use crate::{Error, Progress, Result, driver};
 
 /// The time for a removed HSM to lose its vote.
 const VOTE_LOSS_TIMEOUT: Duration = Duration::from_secs(3);
-/// The time for a cluster to agree on a removal. It may be electing a leader, finishing another removal, or waiting to
-/// give a lost voter's vote to a learner.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
-/// The time for a member that is in the way to respond and catch up.
-const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const RECONNECTS_MAX: u32 = 3;
 /// HSMs of 0.3.0 can't order simultaneous removals. So each waits this long for every member listed before it.
@@ -64,6 +63,19 @@ pub fn run(
         driver::of(cluster_dir, &hsm).erase()?;
     }
     Ok(())
+}
+
+/// Has the cluster remove one HSM that is marked to leave. Its data and the description stay as they are.
+pub fn remove_member(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+    hsm_id: &str,
+    progress: &Progress,
+) -> Result {
+    let (hsm, hsms) = (description.hsm(hsm_id)?.clone(), description.hsms.clone());
+    let (leaving, statuses) =
+        (hsm.leaving.clone().unwrap_or_default(), member_statuses(cluster_dir, &hsms));
+    Removal { cluster_dir, progress, hsm, leaving, hsms, statuses }.remove_from_cluster()
 }
 
 /// The removal of one HSM.
@@ -168,7 +180,11 @@ impl<'a> Removal<'a> {
             if self.listed(&status).is_none() {
                 return Ok(false);
             }
-            let remaining = self.remaining_members(&status, &statuses, goal);
+            let remaining = {
+                let unimpaired =
+                    statuses.iter().filter(|it| impairment(self.cluster_dir, it).is_none());
+                remaining_members(&status, &self.hsm.hsm_id, &unimpaired.collect::<Vec<_>>(), goal)
+            };
             let responds = status_of(&statuses, &self.hsm.hsm_id)
                 .is_some_and(|own| own.state() != HsmState::CutOff);
             let problem = match check_remaining(&remaining) {
@@ -179,34 +195,11 @@ impl<'a> Removal<'a> {
                 }
                 Err(obstacle) => self.with_cure(&obstacle),
             };
-            let has_spare = remaining.iter().any(|it| it.available && !it.voter && !it.witness);
-            if started.elapsed() > if has_spare { REMOVAL_TIMEOUT } else { OBSTACLE_TIMEOUT } {
+            if started.elapsed() > obstacle_timeout(&remaining) {
                 return Err(self.refusal(&problem));
             }
             thread::sleep(CHECK_INTERVAL);
         }
-    }
-
-    fn remaining_members(
-        &self,
-        view: &StatusReply,
-        statuses: &[StatusReply],
-        goal: u64,
-    ) -> Vec<RemainingMember> {
-        let is_available = |status: &StatusReply| {
-            status.state() == HsmState::Serving
-                && (status.witness || status.applied >= goal)
-                && impairment(self.cluster_dir, status).is_none()
-        };
-        let stays =
-            |member: &&MemberStatus| member.hsm_id != self.hsm.hsm_id && !member.is_released;
-        let remaining = view.members.iter().filter(stays).map(|member| RemainingMember {
-            name: if member.name.is_empty() { &member.hsm_id } else { &member.name }.clone(),
-            voter: member.role() != MemberRole::Learner,
-            witness: member.witness,
-            available: status_of(statuses, &member.hsm_id).is_some_and(is_available),
-        });
-        remaining.collect()
     }
 
     /// Has a server archive its audit log, which is erased with its HSM. The second round, after it has sent its clients
@@ -277,7 +270,7 @@ impl<'a> Removal<'a> {
         let deadline = Instant::now() + REMOVAL_TIMEOUT;
         loop {
             let reason = match request(coordinator) {
-                Err(Error::Refused(reason)) => reason,
+                Err(Error::Refused(_, reason)) => reason,
                 result => return result.map(Some),
             };
             // It may have been removed without an answer in time, and only still have a vote.
@@ -330,12 +323,11 @@ impl<'a> Removal<'a> {
     }
 
     fn no_receipt(&self) -> String {
-        let problem = "it is down, cut off or yet to join, so it can't confirm that it has destroyed its secrets";
         match OperatorCommands::of(self.cluster_dir).remove_lost_hsm(&self.hsm.name()) {
             Some(leave) => {
-                format!("{problem}. If it is lost, run {leave}: the cluster then gets a new key")
+                format!("{NO_RECEIPT}. If it is lost, run {leave}: the cluster then gets a new key")
             }
-            None => problem.to_owned(),
+            None => NO_RECEIPT.to_owned(),
         }
     }
 

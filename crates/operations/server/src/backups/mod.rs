@@ -18,10 +18,11 @@ use std::fs::File;
 
 use strongroom_hsm::describe_backup;
 use strongroom_pki::calendar;
+use strongroom_protocols::server::StoredBackup;
 use strongroom_provisioner::backup_files::{BackupKind, BackupName, LineageNotes};
-use strongroom_provisioner::driver::server_protocol::StoredBackup;
-use strongroom_provisioner::{Error, Result, bail, usage};
+use strongroom_provisioner::{Error, Result, usage};
 use strongroom_wire::backup::MakeBackup;
+use strongroom_wire::refusal::RefusalKind;
 
 pub(crate) use self::schedule::BackupSchedule;
 pub(crate) use self::scratch::{SCRATCH_DIR, clear_scratch_dir};
@@ -193,9 +194,9 @@ impl<'a> ClusterBackups<'a> {
         let request = MakeBackup { fleet: false, kit_key: claim.backup_key.clone() };
         server.connect(self.claimed)?.back_up_for(&made.0, request)?;
         let header = describe_backup(&made.0).map_err(Error::file(&made.0))?;
-        let position = header
-            .position
-            .ok_or_else(|| usage!("its HSM runs an older version: restart the server"))?;
+        let position = header.position.ok_or_else(|| {
+            Error::Failed("its HSM runs an older version: restart the server".into())
+        })?;
         let name =
             BackupName::new(header.made_ms, &claim.hsm_id, (position, header.last_change), kind);
         self.store.put(&name, &made.0)?;
@@ -204,10 +205,11 @@ impl<'a> ClusterBackups<'a> {
             self.store.describe(&name, made.0.metadata().map_err(Error::file(&made.0))?.len());
         if !are_equal(&made.0, &read_back.0).map_err(Error::file(&made.0))? {
             self.store.remove(&name)?;
-            bail!(
+            let message = format!(
                 "{} read back differently than it was written: check that storage",
                 stored.location
             );
+            return Err(Error::Refusing(RefusalKind::Storage, message));
         }
         lock(&server.backups).advance_to(position);
         // A backup has all that was committed before it began, unless the cluster's disks were set back.

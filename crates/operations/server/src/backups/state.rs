@@ -190,6 +190,23 @@ impl BackupState {
         self.catalog.own().map(|(name, _)| name.time_ms / 1000).filter(|time| *time <= latest).max()
     }
 
+    /// The report to go with a status that may be newer than the last sample. A change counts as exposed as soon as it
+    /// is acknowledged.
+    pub(crate) fn report_for(
+        &self,
+        status: &StatusReply,
+        settings: &ServerSettings,
+    ) -> Option<BackupReport> {
+        let position = status.backup_position.filter(|_| status.phase() == ClusterPhase::Active)?;
+        let last_change = BackupPosition { index: status.last_change, ..position };
+        let is_saved = self.catalog.saved_position() >= Some(last_change);
+        let sampled = self.report(settings).filter(|_| self.has_observed(&status.hsm_id));
+        let destination = settings.backup_destination().to_string();
+        let mut report = sampled.unwrap_or(BackupReport { destination, ..BackupReport::default() });
+        report.exposure_seconds = report.exposure_seconds.or((!is_saved).then_some(0));
+        Some(report)
+    }
+
     /// `None` until the HSM is in an active cluster.
     pub(crate) fn report(&self, settings: &ServerSettings) -> Option<BackupReport> {
         let describe = |(name, bytes): (&BackupName, u64)| RecentBackup {

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use strongroom_protocols::server::StoredBackup;
 use strongroom_provisioner::backup_files::{self, BackupKind, BackupName, LineageNotes};
-use strongroom_provisioner::driver::server_protocol::StoredBackup;
 use strongroom_provisioner::{Error, Result};
 use strongroom_wire::backup::DivergedBackup;
 

@@ -5,10 +5,10 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _,
 use std::path::Path;
 
 use strongroom_aws::storage::StorageLocation;
-use strongroom_provisioner::driver::server_protocol::{ClaimToken, ProverSide};
-use strongroom_provisioner::seal::{SealSetting, tpm};
+use strongroom_protocols::server::{ClaimToken, ProverSide};
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_seal::{SealKind, write_atomically};
+use strongroom_seal_providers::{SealSetting, tpm};
 
 use super::TOKEN_FILE;
 use super::systemd::output_of;

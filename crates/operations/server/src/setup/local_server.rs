@@ -7,11 +7,12 @@ use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use strongroom_files::escape::shell_quote;
 use strongroom_hsm::{RESEAL_REQUEST_FILE, ResealRequest, present_seal};
+use strongroom_protocols::server::{ServerClaim, server_fingerprint};
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::certificates::parse_certificate;
-use strongroom_provisioner::directory::{HostDir, shell_quote};
-use strongroom_provisioner::driver::server_protocol::{ServerClaim, server_fingerprint};
+use strongroom_provisioner::directory::HostDir;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_seal::{SealHeader, SealKind, write_atomically};
 use strongroom_wire::PORT_CLIENTS;

@@ -14,10 +14,11 @@ mod systemd;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use strongroom_provisioner::directory::{create_private_dir, shell_quote};
-use strongroom_provisioner::seal::{SealSetting, tpm};
+use strongroom_files::escape::shell_quote;
+use strongroom_provisioner::directory::create_private_dir;
 use strongroom_provisioner::{Error, Progress, Result, bail, usage};
 use strongroom_seal::SealKind;
+use strongroom_seal_providers::{SealSetting, tpm};
 
 use self::access::ServiceUser;
 use self::local_server::LocalServer;

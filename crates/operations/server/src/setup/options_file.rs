@@ -3,8 +3,9 @@
 use std::fs::File;
 use std::path::Path;
 
+use strongroom_files::escape::shell_quote;
 use strongroom_files::text;
-use strongroom_provisioner::directory::{read_file, shell_quote};
+use strongroom_provisioner::directory::read_file;
 use strongroom_provisioner::{Error, Result};
 
 use super::access::write_file;

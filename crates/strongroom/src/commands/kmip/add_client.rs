@@ -12,8 +12,8 @@ use strongroom_kmip::{
     ClientProduct, ConnectionSettings, KmipOwner, NewClient, PRODUCTS, read_client_certificate,
 };
 use strongroom_pki::{Certificate, CertificateRequest};
+use strongroom_protocols::server::PORT_KMIP;
 use strongroom_provisioner::directory::read_file;
-use strongroom_provisioner::driver::server_protocol::PORT_KMIP;
 use strongroom_provisioner::{Error, Result, bail, usage};
 use strongroom_region::gateway::kmip::variables;
 use strongroom_seal::write_atomically;

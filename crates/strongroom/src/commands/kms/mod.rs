@@ -5,8 +5,9 @@ mod arguments;
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use strongroom_description::GatewayKind;
 use strongroom_kms::{AccountOwner, BoundGateway, Config, server_tls};
-use strongroom_provisioner::directory::{GatewayKind, Region};
+use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_region::gateway::kms::is_emulator;
 

@@ -135,7 +135,7 @@ fn with_service_error_code(service: AwsService, error: ApiError) -> ApiError {
         (Logs, InvalidRequest) => ("InvalidParameterException", 400),
         (Logs, ResourceNotFound) => ("ResourceNotFoundException", 400),
         (Logs, InternalFailure) => ("ServiceUnavailableException", 500),
-        (CloudWatch, InvalidRequest) if error.message.contains("Value null") => {
+        (CloudWatch, InvalidRequest) if error.is_missing_member => {
             ("MissingRequiredParameterException", 400)
         }
         (CloudWatch, InvalidRequest) => ("InvalidParameterValueException", 400),

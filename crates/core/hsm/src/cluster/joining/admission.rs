@@ -10,12 +10,15 @@ use strongroom_vault::{
 use strongroom_wire::admin::{AddHsm, AddHsmReply, Admission};
 use strongroom_wire::joining::{WELCOME_INFO, WelcomeAnswer, WelcomeMessage};
 use strongroom_wire::peer::{PeerMember, PeerOperation, PeerResult, Welcome};
+use strongroom_wire::refusal::RefusalKind;
 
 use super::check_endorsement;
 use crate::cluster::{UNEXPECTED_REPLY, call_member};
 use crate::data_dir::membership::peer_of;
 use crate::hsm::device_statement::verified;
 use crate::hsm::{Hsm, Member};
+use crate::server::owner_requests::propose_signed;
+use crate::server::refusal::{AdminRefusal, AdminResult};
 use crate::service::propose;
 
 /// The time for the new HSM to open and store the secrets, and start. It is well below the provisioner's time-out, and
@@ -26,20 +29,19 @@ const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// Why it may not join.
-pub(crate) fn admit(hsm: &Hsm, member: &Member, asked: &AddHsm) -> Result<AddHsmReply, String> {
-    let signed = asked
-        .device
-        .as_ref()
-        .ok_or("invalid request: the new HSM's device statement is missing")?;
-    let newcomer = verified(signed).map_err(|e| e.to_string())?;
+pub(crate) fn admit(hsm: &Hsm, member: &Member, asked: &AddHsm) -> AdminResult<AddHsmReply> {
+    let signed = asked.device.as_ref().ok_or_else(|| {
+        AdminRefusal::invalid("invalid request: the new HSM's device statement is missing")
+    })?;
+    let newcomer = verified(signed).map_err(AdminRefusal::invalid)?;
     check_ports(hsm, &newcomer)?;
     let known = member.node.state().read().member_by_key(&newcomer.fingerprint()).cloned();
     let record = match known {
         Some(known) if known.is_device(&newcomer) => known,
         Some(_) => {
-            return Err(
-                "cannot admit the HSM: a different member already has its device key".to_owned()
-            );
+            return Err(AdminRefusal::invalid(
+                "cannot admit the HSM: a different member already has its device key",
+            ));
         }
         None => match add(member, newcomer, &asked.endorsement)? {
             Ok(record) => record,
@@ -55,22 +57,22 @@ pub(crate) fn admit(hsm: &Hsm, member: &Member, asked: &AddHsm) -> Result<AddHsm
             Ok(reply(Admission::Welcomed, String::new()))
         }
         Ok(WelcomeAnswer { refusal }) => {
-            Err(format!("{} refused to join: {refusal}", record.hsm_id))
+            Err(AdminRefusal::other(format!("{} refused to join: {refusal}", record.hsm_id)))
         }
         Err(problem) => Ok(reply(Admission::Unreached, problem)),
     }
 }
 
 /// One port offset for a cluster: the processes are confined to it.
-fn check_ports(hsm: &Hsm, newcomer: &MemberRecord) -> Result<(), String> {
+fn check_ports(hsm: &Hsm, newcomer: &MemberRecord) -> AdminResult {
     let ours = hsm.device.as_ref().map_or(0, |device| device.location.port_offset);
     if newcomer.port_offset == ours {
         Ok(())
     } else {
-        Err(format!(
+        Err(AdminRefusal::invalid(format!(
             "the cluster uses port offset {ours}, but the new HSM uses {}; start it with --port-offset {ours}",
             newcomer.port_offset
-        ))
+        )))
     }
 }
 
@@ -79,25 +81,25 @@ fn add(
     member: &Member,
     newcomer: MemberRecord,
     chain: &[Vec<u8>],
-) -> Result<Result<MemberRecord, AddHsmReply>, String> {
+) -> AdminResult<Result<MemberRecord, AddHsmReply>> {
     let node = &*member.node;
-    let (policy, anchor, approvals) = {
+    let (policy, anchor, owner, approvals) = {
         let state = node.state().read();
         let fingerprint = newcomer.fingerprint();
         let request = state.join_requests().find(|(waiting, _)| **waiting == fingerprint);
         let approvals = request.map_or(0, |(_, request)| state.approvals(request));
-        (state.join_policy(), state.trust_anchor().map(<[u8]>::to_vec), approvals)
+        (state.join_policy(), state.trust_anchor().map(<[u8]>::to_vec), state.owner_id(), approvals)
     };
     let endorsement = match policy {
         JoinPolicy::Automatic => Endorsement::Provisioner,
         JoinPolicy::Owner => {
             let now = SystemTime::now();
             check_endorsement(chain, anchor.as_deref(), &newcomer.device_key, now)
-                .map_err(|e| e.to_string())?;
+                .map_err(|e| AdminRefusal::new(RefusalKind::NotOwner, e))?;
             Endorsement::Owner { certificate: chain.concat() }
         }
         JoinPolicy::Quorum { approvals: needed } if approvals < needed as usize => {
-            propose(node, Command::RequestJoin { member: newcomer }).map_err(|e| e.to_string())?;
+            propose(node, Command::RequestJoin { member: newcomer })?;
             let message = format!("the new HSM has the approval of {approvals} of {needed} admins");
             let admission = Admission::Waiting.into();
             return Ok(Err(AddHsmReply { admission, node: 0, message }));
@@ -105,9 +107,15 @@ fn add(
         JoinPolicy::Quorum { .. } => Endorsement::Admins,
     };
     let command = Command::AddMember { member: newcomer.clone(), endorsement, replaces: None };
-    match propose(node, command).map_err(|e| e.to_string())? {
+    let outcome = match policy {
+        JoinPolicy::Owner => propose_signed(member, owner, command)?,
+        JoinPolicy::Automatic | JoinPolicy::Quorum { .. } => propose(node, command)?,
+    };
+    match outcome {
         Outcome::MemberAdded(node) => Ok(Ok(MemberRecord { node, ..newcomer })),
-        other => Err(format!("internal error: unexpected result of AddMember: {other:?}")),
+        other => Err(AdminRefusal::other(format!(
+            "internal error: unexpected result of AddMember: {other:?}"
+        ))),
     }
 }
 

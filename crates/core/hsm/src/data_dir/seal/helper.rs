@@ -15,6 +15,7 @@ use std::time::Duration;
 use strongroom_crypto::memory::LockedBytes;
 use strongroom_seal::{ExternalSeal, SealHeader, SealKind};
 
+use crate::os::environment::CONTAINER_VARIABLE;
 use crate::{Error, SealSpec};
 
 /// A machine's HSMs take turns at one token, which may be a slow card.
@@ -68,7 +69,7 @@ impl SealSpec {
         ours.shutdown(Shutdown::Write)?;
         // `strongroom env` points to the cluster that is being sealed.
         let inherited = crate::child_environment(true).into_iter().filter(|(name, _)| {
-            name == "STRONGROOM_CONTAINER" || !name.as_encoded_bytes().starts_with(b"STRONGROOM_")
+            name == CONTAINER_VARIABLE || !name.as_encoded_bytes().starts_with(b"STRONGROOM_")
         });
         let mut helper = Command::new(std::env::current_exe()?)
             .args(["seal-helper", &self.setting, cluster_id])

@@ -1,0 +1,692 @@
+//! `strongroom status`: a region's state, for people or programs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_files::hex;
+use strongroom_hsm::mode_name;
+use strongroom_monitoring::cluster_backups;
+use strongroom_planner::{is_member, mismatches};
+use strongroom_provisioner::directory::{ClusterDir, OwnerDir};
+use strongroom_provisioner::driver::OperatorCommands;
+use strongroom_provisioner::driver::in_parallel;
+use strongroom_provisioner::{Error, Progress, Result, driver};
+use strongroom_region::control;
+use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::backup::BackupReport;
+use strongroom_wire::health::{Problem, ProblemKind, Severity};
+use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPolicy};
+
+use crate::health::ClientView;
+use crate::member_cures::{MemberState, unfinished_commands};
+use crate::{backups, cures, health, zones};
+
+/// The kinds that cause others, in the order in which to cure them.
+const CAUSES: [ProblemKind; 7] = [
+    ProblemKind::OlderDisk,
+    ProblemKind::AheadOfCluster,
+    ProblemKind::ServerUnreachable,
+    ProblemKind::NoServerResponds,
+    ProblemKind::HsmDown,
+    ProblemKind::NoLeader,
+    ProblemKind::HsmDataLost,
+];
+/// How well the keys are protected.
+const SOFTWARE: &str = "software, not FIPS-validated";
+const FILE_SEAL: &str =
+    "the seal is a file: anyone who can read the region's directory can read the keys";
+const SERVER_FILE_SEAL: &str =
+    "a server's seal is a file: anyone who can read its directory can read the keys";
+const EXPOSED_SEAL: &str = "the machine's disk has the secret that opens the seal";
+const COMMAND_SEAL: &str =
+    "the operator's command opens the seal; Strongroom can't see where that keeps its key";
+const OTHER_SEAL: &str = "the HSM's own directory alone does not reveal the keys; root on a running HSM's host can read them";
+
+/// One HSM's status.
+struct HsmStatus {
+    hsm: HsmDescription,
+    status: Result<StatusReply>,
+    client: ClientView,
+    problems: Vec<Problem>,
+}
+
+/// The status of all HSMs.
+struct ClusterStatus<'a> {
+    found: &'a [HsmStatus],
+    /// The leader's status, or any HSM's if there is no leader.
+    best: Option<&'a StatusReply>,
+    /// The problems of the APIs and clusters beside it.
+    services: Vec<Problem>,
+}
+
+/// One cluster's state.
+pub struct StatusReport {
+    /// For programs.
+    pub json: Value,
+    /// Every HSM answers, and nothing has an outage.
+    pub is_well: bool,
+    /// Besides, the cluster is active and has a leader, every HSM serves, and none is leaving.
+    pub is_ready: bool,
+}
+
+/// Asks a cluster's HSMs. `output` gets the state as text.
+pub fn report(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+    output: Option<&Progress>,
+    digest: bool,
+) -> StatusReport {
+    let found = fetch(cluster_dir, description, digest);
+    let mut cluster =
+        ClusterStatus { services: health::of_services(cluster_dir), ..ClusterStatus::of(&found) };
+    cluster
+        .services
+        .extend(cluster.best.and_then(|best| backups::returned_servers(cluster_dir, best)));
+    if let Some(output) = output {
+        cluster.print(cluster_dir, description, output);
+    }
+    let is_well = found.iter().all(|found| found.status.is_ok() && !found.client.refused)
+        && !cluster.problems().any(Problem::is_outage);
+    let serves = |status: &StatusReply| {
+        status.state() == HsmState::Serving
+            && (status.witness || status.phase() == ClusterPhase::Active)
+    };
+    let is_ready = is_well
+        && cluster.leader().is_some()
+        && description.hsms.iter().all(|hsm| hsm.leaving.is_none())
+        && found.iter().all(|found| found.status.as_ref().is_ok_and(serves));
+    StatusReport { json: cluster.to_json(cluster_dir, description), is_well, is_ready }
+}
+
+fn fetch(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+    digest: bool,
+) -> Vec<HsmStatus> {
+    let hsms = &description.hsms;
+    let statuses = in_parallel(hsms, |hsm| {
+        let mut admin = driver::connect(cluster_dir, hsm)?;
+        let mut status = admin.status_with_digest(digest)?;
+        if backups::refresh(cluster_dir, hsm, &status) {
+            status = admin.status_with_digest(digest)?;
+        }
+        let set_up = health::of_gateway_set_up(cluster_dir, description, hsm, &status);
+        let client = ClientView::of(cluster_dir, hsm, &status);
+        let mut found = HsmStatus::new(cluster_dir, hsm.clone(), Ok(status), client);
+        found.problems.extend(set_up);
+        Ok(found)
+    });
+    let found = |(hsm, answer): (&HsmDescription, Result<_>)| {
+        answer.unwrap_or_else(|e| {
+            HsmStatus::new(cluster_dir, hsm.clone(), Err(e), ClientView::default())
+        })
+    };
+    hsms.iter().zip(statuses).map(found).collect()
+}
+
+impl HsmStatus {
+    fn new(
+        cluster_dir: &ClusterDir,
+        hsm: HsmDescription,
+        status: Result<StatusReply>,
+        client: ClientView,
+    ) -> Self {
+        let problems = match &status {
+            Ok(status) => [
+                health::of_hsm(cluster_dir, status),
+                health::of_server_gateways(cluster_dir, status),
+            ]
+            .concat(),
+            Err(_) => health::of_silent_hsm(cluster_dir, &hsm),
+        };
+        Self { hsm, status, client, problems }
+    }
+}
+
+impl<'a> ClusterStatus<'a> {
+    fn of(found: &'a [HsmStatus]) -> Self {
+        let running = || found.iter().filter_map(|found| found.status.as_ref().ok());
+        let leads = |status: &&StatusReply| leads(status) && status.cut_off_ms == 0;
+        let best = running().filter(leads).max_by_key(|status| status.term);
+        let best = best.or_else(|| running().max_by_key(|status| status.applied));
+        Self { found, best, services: Vec::new() }
+    }
+
+    fn problems(&self) -> impl Iterator<Item = &Problem> {
+        self.found.iter().flat_map(|found| &found.problems).chain(&self.services)
+    }
+
+    /// The HSM that leads, if one that leads was found.
+    fn leader(&self) -> Option<&str> {
+        // A leader that has lost its majority still names itself.
+        self.best
+            .filter(|best| leads(best) && best.cut_off_ms == 0)
+            .map(|best| best.hsm_id.as_str())
+    }
+
+    fn backups(&self) -> Option<BackupReport> {
+        cluster_backups(self.found.iter().filter_map(|found| found.status.as_ref().ok()))
+    }
+
+    fn member(&self, hsm_id: &str) -> Option<&MemberStatus> {
+        self.best?.members.iter().find(|member| member.hsm_id == hsm_id)
+    }
+
+    /// The HSM's role, as the leader sees it.
+    fn role(&self, hsm_id: &str) -> &'static str {
+        if self.leader() == Some(hsm_id) {
+            return "leader";
+        }
+        match self.member(hsm_id) {
+            Some(member) if member.witness => "witness",
+            Some(member) if member.role() == MemberRole::Learner => "learner",
+            Some(_) => "voter",
+            None => "none",
+        }
+    }
+
+    fn lag(&self, hsm_id: &str) -> Option<u64> {
+        if self.leader() == Some(hsm_id) { Some(0) } else { self.member(hsm_id)?.lag }
+    }
+
+    /// The HSMs' cryptographic modules. It names the HSMs only if they differ.
+    fn modules(&self) -> String {
+        let mut modules = BTreeMap::<_, Vec<&str>>::new();
+        for status in self.found.iter().filter_map(|found| found.status.as_ref().ok()) {
+            // Version 0.1.0 does not say.
+            let name = if status.module.is_empty() { "AWS-LC" } else { &status.module };
+            let not = if status.module_fips_mode { "" } else { "not " };
+            modules
+                .entry(format!("; module {name}, {not}in FIPS mode"))
+                .or_default()
+                .push(&status.hsm_id);
+        }
+        if modules.len() == 1 {
+            return modules.into_keys().collect();
+        }
+        modules
+            .into_iter()
+            .map(|(module, hsms)| format!("{module} ({})", hsms.join(", ")))
+            .collect()
+    }
+
+    /// Why an HSM does not respond. `replace` cures only a member, and needs a leader.
+    fn describe_error(
+        &self,
+        cluster_dir: &ClusterDir,
+        hsm: &HsmDescription,
+        error: &Error,
+    ) -> String {
+        let is_replaceable = self.leader().is_some() && self.member(&hsm.hsm_id).is_some();
+        match error {
+            Error::ServerEmpty { server, hsm_id, .. } if !is_replaceable => {
+                Error::ServerEmpty { server: server.clone(), hsm_id: hsm_id.clone(), cure: None }
+                    .to_string()
+            }
+            _ => cures::fit(cluster_dir, &error.to_string()),
+        }
+    }
+
+    /// All that the operator should know, each message once, in the order of the messages.
+    fn all_problems(&self, cluster_dir: &ClusterDir) -> Vec<Problem> {
+        // That is one HSM's view. The cluster's is in `cluster_problems`.
+        let reported = self.problems().filter(|it| it.kind() != ProblemKind::NoLeader);
+        let mut problems: Vec<_> = reported.cloned().collect();
+        let outdated = self.directory_problem(cluster_dir);
+        // The other cures need a current directory.
+        let is_current = outdated.is_none();
+        problems.extend(outdated);
+        for found in self.found {
+            problems.extend(self.member_problems(cluster_dir, found, is_current));
+        }
+        problems.extend(self.cluster_problems(cluster_dir, is_current));
+        problems.extend(health::of_backup_key(cluster_dir));
+        problems.sort_by(|a, b| a.message.cmp(&b.message));
+        problems.dedup_by(|a, b| a.message == b.message);
+        problems
+    }
+
+    /// Whether the directory's servers are no longer the cluster's, or may not be.
+    fn directory_problem(&self, cluster_dir: &ClusterDir) -> Option<Problem> {
+        let cluster_dir = &OwnerDir::of(cluster_dir)?;
+        let Some(best) = self.best else {
+            let message = format!(
+                "no server's HSM responds. If all are lost for good, `strongroom restore FILE SERVER…` brings a backup onto \
+                 empty servers. {}",
+                mismatches::replaced_servers_cure(&cluster_dir.dir_option())
+            );
+            return Some(Problem::new(ProblemKind::NoServerResponds, message));
+        };
+        let hsms: Vec<_> = self.found.iter().map(|found| found.hsm.clone()).collect();
+        mismatches::unknown_servers(&hsms, best, &cluster_dir.dir_option())
+            .map(|it| Problem::new(ProblemKind::DirectoryOutdated, it))
+    }
+
+    fn member_problems(
+        &self,
+        cluster_dir: &ClusterDir,
+        found: &HsmStatus,
+        is_current: bool,
+    ) -> Vec<Problem> {
+        let mut problems = found.client.problems.clone();
+        let active = self.best.filter(|best| best.phase() == ClusterPhase::Active);
+        if let Some(best) = active.filter(|_| is_current && self.leader().is_some()) {
+            let role = self.member(&found.hsm.hsm_id).map(MemberStatus::role);
+            let HsmStatus { hsm, status, .. } = found;
+            problems.extend(MemberState { cluster_dir, hsm, status, role, best }.cure());
+        }
+        match &found.status {
+            Ok(status) if status.seal == "file" => {
+                let message = if found.hsm.server.is_some() { SERVER_FILE_SEAL } else { FILE_SEAL };
+                problems.push(Problem::new(ProblemKind::FileSeal, message));
+            }
+            Ok(_) => {}
+            Err(e) => problems.push(Problem::new(
+                health::kind_of_error(e),
+                self.describe_error(cluster_dir, &found.hsm, e),
+            )),
+        }
+        problems
+    }
+
+    fn cluster_problems(&self, cluster_dir: &ClusterDir, is_current: bool) -> Vec<Problem> {
+        let Some(best) = self.best else { return Vec::new() };
+        let mut problems = unfinished_commands(cluster_dir, best);
+        for request in &best.waiting {
+            let (id, fingerprint) = (&request.hsm_id, hex(&request.fingerprint));
+            let message =
+                format!("{id} is waiting for admins to approve its fingerprint {fingerprint}");
+            problems.push(Problem::new(ProblemKind::JoinApproval, message));
+        }
+        let known = self.found.iter().filter_map(|found| found.status.as_ref().ok());
+        let known = known.filter(|status| !status.witness).map(|status| status.level_known);
+        if let Some(known) = known.min().filter(|known| *known > best.level && is_member(best)) {
+            let message = format!(
+                "the cluster's log is at level {}, and all HSMs support level {known}: {} switches to it",
+                best.level,
+                OperatorCommands::of(cluster_dir).raise_level()
+            );
+            problems.push(Problem::new(ProblemKind::UpgradePending, message));
+        }
+        // Zones mean nothing if all HSMs run on this machine, as with `up`.
+        let is_remote = |it: &HsmStatus| it.hsm.server.is_some() || it.hsm.host.is_some();
+        if self.leader().is_some() && self.found.iter().any(is_remote) {
+            problems.extend(zones::critical_zones(&best.members));
+        }
+        if self.leader().is_none() && is_current && !best.members.is_empty() {
+            let message = format!(
+                "the cluster has no leader, so it accepts no changes: start the stopped HSMs, and check that they reach \
+                 one another on port 2225. If most are lost for good, `strongroom recover{}` continues without them",
+                cluster_dir.dir_option()
+            );
+            problems.push(Problem::new(ProblemKind::NoLeader, message));
+        }
+        problems
+    }
+
+    fn to_json(&self, cluster_dir: &ClusterDir, description: &ClusterDescription) -> Value {
+        let best = self.best;
+        let waiting = best.map(|best| &best.waiting).into_iter().flatten();
+        let problems = self.all_problems(cluster_dir);
+        json!({
+            "region": cluster_dir.dir(),
+            "cluster-id": description.cluster_id,
+            "leader": self.leader(),
+            "term": best.map(|best| best.term),
+            "join-policy": best.and_then(|best| best.join_policy).map(policy),
+            "generation": best.map(|best| best.generation),
+            "secrets-epoch": best.map(|best| best.secrets_epoch),
+            "level": best.map(|best| best.level),
+            "backups": self.backups().as_ref().map(backups::to_json),
+            "waiting": waiting.map(|request| json!({
+                "hsm-id": request.hsm_id,
+                "address": request.address,
+                "fingerprint": hex(&request.fingerprint),
+                "approved-by": request.approved_by,
+            })).collect::<Vec<_>>(),
+            "hsms": self.found.iter().map(|found| self.hsm_to_json(found)).collect::<Vec<_>>(),
+            "warnings": problems.iter().map(|it| &it.message).collect::<Vec<_>>(),
+            "problems": problems.iter().map(|it| json!({
+                "kind": it.kind().name(),
+                "severity": severity_name(it.severity()),
+                "message": it.message,
+            })).collect::<Vec<_>>(),
+            "mode": mode_name(description.fips),
+            "protection": SOFTWARE,
+        })
+    }
+
+    fn hsm_to_json(&self, found: &HsmStatus) -> Value {
+        let id = found.hsm.hsm_id.as_str();
+        let mut object = json!({
+            "hsm-id": id,
+            "address": found.hsm.client_address().to_string(),
+            "zone": found.hsm.zone,
+            "server": found.hsm.location().map(ToString::to_string),
+            "running": found.status.is_ok(),
+            "refused-by-clients": found.client.refused,
+            "role": self.role(id),
+            "lag": self.lag(id),
+        });
+        let more = match &found.status {
+            Err(e) => json!({ "problem": e.to_string() }),
+            Ok(status) => json!({
+                "state": phase(status),
+                "condition": condition(status.state()),
+                "leader": status.leader,
+                "node": status.node,
+                "term": status.term,
+                "last-log": status.last,
+                "committed": status.committed,
+                "applied": status.applied,
+                "cut-off": status.cut_off_ms > 0,
+                "cut-off-ms": status.cut_off_ms,
+                "log-index": status.log_index,
+                "state-digest": (!status.state_digest.is_empty())
+                    .then(|| hex(&status.state_digest)),
+                "objects": status.objects,
+                "users": status.users,
+                "connections": status.connections,
+                "backups": status.backups.as_ref().map(backups::to_json),
+                "seal": status.seal,
+                "seal-meaning": meaning(status),
+                "disk-protection": disk_protection(status),
+                "process-id": status.process_id,
+                "uptime-seconds": status.uptime_seconds,
+                "memory-bytes": status.memory_bytes,
+                "transactions": status.transactions,
+                "changing": status.changing,
+                "disk-full": status.disk_full,
+                "disk-write-microseconds": status.disk_write_microseconds,
+                "older-by": status.older_by,
+                "ahead-by": status.ahead_by,
+                "twin": (!status.twin.is_empty()).then_some(&status.twin),
+                "version": status.release(),
+                "module": (!status.module.is_empty()).then_some(&status.module),
+                "module-fips-mode": status.module_fips_mode,
+            }),
+        };
+        if let (Some(object), Value::Object(more)) = (object.as_object_mut(), more) {
+            object.extend(more);
+        }
+        object
+    }
+
+    fn print(&self, cluster_dir: &ClusterDir, description: &ClusterDescription, output: &Progress) {
+        output.line(format_args!("{} in {}", description.cluster_id, cluster_dir.dir().display()));
+        if let Some(best) = self.best {
+            // The HSMs themselves warn about `automatic`.
+            let policy = best
+                .join_policy
+                .filter(|rule| rule.policy() != JoinPolicy::Automatic)
+                .map_or_else(String::new, |rule| format!("; join policy {}", policy(rule)));
+            output.line(format_args!(
+                "  {}, {} objects, {} users, leader {}{policy}",
+                phase(best),
+                best.objects,
+                best.users,
+                self.leader().unwrap_or("none"),
+            ));
+        }
+        for found in self.found {
+            self.print_hsm(cluster_dir, found, output);
+        }
+        if let Some(report) = self.backups() {
+            output.line(format_args!("  {}", backups::to_text(&report)));
+        }
+        output.line(format_args!(
+            "  cluster mode {}{}",
+            mode_name(description.fips),
+            self.modules()
+        ));
+        output.line(format_args!("  {SOFTWARE}"));
+        let problems = self.all_problems(cluster_dir);
+        for problem in &problems {
+            output.line(format_args!("  ! {}", problem.message));
+        }
+        let kinds: BTreeSet<_> = problems.iter().map(Problem::kind).collect();
+        if !kinds.is_empty() {
+            let first = CAUSES.into_iter().filter(|kind| kinds.contains(kind));
+            let rest = kinds.iter().copied().filter(|kind| !CAUSES.contains(kind));
+            let names: Vec<_> = first.chain(rest).map(ProblemKind::name).collect();
+            output.line(format_args!("  runbook: {}", names.join(", ")));
+        }
+    }
+
+    fn print_hsm(&self, cluster_dir: &ClusterDir, found: &HsmStatus, output: &Progress) {
+        let HsmStatus { hsm, status, .. } = found;
+        let place = format!("{} on {} {}", hsm.hsm_id, hsm.whereabouts(), hsm.zone);
+        match status {
+            Err(Error::NotRunning(_)) if cluster_dir.zeroised_record(hsm).exists() => {
+                output.line(format_args!("  {}: not running; it is zeroised", place.trim_end()));
+            }
+            Err(Error::NotRunning(_)) => output.line(format_args!(
+                "  {}: not running; {}",
+                place.trim_end(),
+                control::how_to_start(cluster_dir)
+            )),
+            Err(e) => output.line(format_args!(
+                "  {}: {}",
+                place.trim_end(),
+                self.describe_error(cluster_dir, &found.hsm, e)
+            )),
+            Ok(status) => {
+                let lag = self
+                    .lag(&hsm.hsm_id)
+                    .map_or_else(|| "lag unknown".to_owned(), |lag| format!("lag {lag}"));
+                let state = status.state();
+                let state = if state == HsmState::Serving {
+                    ""
+                } else {
+                    &format!(", {}", state.description())
+                };
+                output.line(format_args!(
+                    "  {}: {}{state}, {lag}, applied {}, {} connections, {} MiB, up {} s, seal {}, version {}",
+                    place.trim_end(),
+                    self.role(&hsm.hsm_id),
+                    status.applied,
+                    status.connections,
+                    status.memory_bytes / (1024 * 1024),
+                    status.uptime_seconds,
+                    disk_protection(status),
+                    status.release(),
+                ));
+            }
+        }
+    }
+}
+
+fn leads(status: &StatusReply) -> bool {
+    !status.leader.is_empty() && status.leader == status.hsm_id
+}
+
+/// The phase as CloudHSM's API names it.
+fn phase(status: &StatusReply) -> &'static str {
+    match status.phase() {
+        ClusterPhase::Locked => "LOCKED",
+        ClusterPhase::Uninitialized => "UNINITIALIZED",
+        ClusterPhase::Initialized => "INITIALIZED",
+        ClusterPhase::Active => "ACTIVE",
+    }
+}
+
+fn condition(state: HsmState) -> &'static str {
+    match state {
+        HsmState::Serving => "serving",
+        HsmState::Waiting => "waiting",
+        HsmState::CatchingUp => "catching-up",
+        HsmState::CutOff => "cut-off",
+        HsmState::Retired => "retired",
+    }
+}
+
+fn severity_name(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Notice => "notice",
+        Severity::Warning => "warning",
+        Severity::Outage => "outage",
+    }
+}
+
+fn policy(policy: SetJoinPolicy) -> String {
+    match policy.policy() {
+        JoinPolicy::Automatic => "automatic".to_owned(),
+        JoinPolicy::Owner => "owner".to_owned(),
+        JoinPolicy::Quorum => format!("quorum of {}", policy.approvals),
+    }
+}
+
+/// Versions up to 0.3.0 report only their seal.
+fn disk_protection(status: &StatusReply) -> &str {
+    if status.disk_protection.is_empty() { &status.seal } else { &status.disk_protection }
+}
+
+fn meaning(status: &StatusReply) -> &'static str {
+    match disk_protection(status) {
+        _ if status.seal == "file" => FILE_SEAL,
+        "command" => COMMAND_SEAL,
+        name if strongroom_hsm::DiskProtection::is_effective(name) => OTHER_SEAL,
+        _ => EXPOSED_SEAL,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::IpAddr;
+
+    use super::*;
+
+    impl ClusterStatus<'_> {
+        fn warnings(&self, cluster_dir: &ClusterDir) -> Vec<String> {
+            self.all_problems(cluster_dir).into_iter().map(|it| it.message).collect()
+        }
+    }
+
+    fn found(number: u8, status: Option<StatusReply>) -> HsmStatus {
+        let hsm_id = format!("hsm-{number}");
+        let hsm = HsmDescription::new(
+            hsm_id.clone(),
+            IpAddr::from([127, 0, number, 10]),
+            0,
+            "strongroom-1a",
+        );
+        let status = status.map(|status| StatusReply { hsm_id: hsm_id.clone(), ..status });
+        let (cluster_dir, status) =
+            (ClusterDir::at("/region".as_ref()), status.ok_or(Error::NotRunning(hsm_id)));
+        HsmStatus::new(&cluster_dir, hsm, status, ClientView::default())
+    }
+
+    /// After a test has changed their statuses.
+    fn reevaluate(found: Vec<HsmStatus>) -> Vec<HsmStatus> {
+        let cluster_dir = ClusterDir::at("/region".as_ref());
+        found
+            .into_iter()
+            .map(|it| HsmStatus::new(&cluster_dir, it.hsm, it.status, it.client))
+            .collect()
+    }
+
+    fn member(number: u8, role: MemberRole, lag: Option<u64>) -> MemberStatus {
+        let hsm_id = format!("hsm-{number}");
+        MemberStatus { hsm_id, role: role.into(), lag, ..MemberStatus::default() }
+    }
+
+    /// Three members: the first leads, the second lags, the third does not run.
+    fn cluster() -> Vec<HsmStatus> {
+        let members = vec![
+            member(1, MemberRole::Leader, None),
+            member(2, MemberRole::Voter, Some(7)),
+            member(3, MemberRole::Learner, Some(90)),
+        ];
+        let leader = "hsm-1".to_owned();
+        let status = StatusReply { leader, members, term: 4, ..StatusReply::default() };
+        vec![found(1, Some(status.clone())), found(2, Some(status)), found(3, None)]
+    }
+
+    #[test]
+    fn the_leader_says_who_is_what_and_how_far_behind() {
+        let found = cluster();
+        let cluster = ClusterStatus::of(&found);
+        assert_eq!(cluster.leader(), Some("hsm-1"));
+        let roles = ["hsm-1", "hsm-2", "hsm-3", "hsm-4"].map(|id| cluster.role(id));
+        assert_eq!(roles, ["leader", "voter", "learner", "none"]);
+        let lags = ["hsm-1", "hsm-2", "hsm-3", "hsm-4"].map(|id| cluster.lag(id));
+        assert_eq!(lags, [Some(0), Some(7), Some(90), None]);
+    }
+
+    #[test]
+    fn a_leader_that_has_lost_its_majority_leads_nobody() {
+        let mut found = cluster();
+        for found in &mut found {
+            if let Ok(status) = &mut found.status {
+                status.cut_off_ms = 1_500;
+                status.state = HsmState::CutOff.into();
+                status.leader.clear();
+            }
+        }
+        let found = reevaluate(found);
+        let cluster = ClusterStatus::of(&found);
+        assert_eq!(cluster.leader(), None);
+        let warnings = cluster.warnings(&ClusterDir::at("/region".as_ref())).join("\n");
+        for expected in ["has no leader", "hsm-3 is not running", "hsm-1 is cut off"] {
+            assert!(warnings.contains(expected), "{expected} is not in: {warnings}");
+        }
+    }
+
+    #[test]
+    fn hsms_with_different_modules_are_named() {
+        let mut found = cluster();
+        assert_eq!(ClusterStatus::of(&found).modules(), "; module AWS-LC, not in FIPS mode");
+        let Ok(status) = &mut found[1].status else { panic!() };
+        (status.module, status.module_fips_mode) = ("AWS-LC FIPS 3.1.0".to_owned(), true);
+        assert_eq!(
+            ClusterStatus::of(&found).modules(),
+            "; module AWS-LC FIPS 3.1.0, in FIPS mode (hsm-2); module AWS-LC, not in FIPS mode (hsm-1)"
+        );
+    }
+
+    #[test]
+    fn newer_software_is_used_when_somebody_says_so() {
+        let mut found = cluster();
+        let says = |found: &[HsmStatus]| {
+            ClusterStatus::of(found)
+                .warnings(&ClusterDir::at("/region".as_ref()))
+                .concat()
+                .contains("upgrade --raise")
+        };
+        for (at, expected) in [(0, false), (1, true)] {
+            let Ok(status) = &mut found[at].status else { panic!() };
+            status.level_known = 1;
+            assert_eq!(says(&found), expected);
+        }
+    }
+
+    #[test]
+    fn what_an_operator_could_do_is_said() {
+        let mut found = cluster();
+        if let Ok(status) = &mut found[0].status {
+            let policy = JoinPolicy::Automatic.into();
+            status.join_policy = Some(SetJoinPolicy { policy, approvals: 0 });
+            status.seal = "file".to_owned();
+            status.warnings = vec!["one HSM only".to_owned()];
+        }
+        let found = reevaluate(found);
+        let cluster = ClusterStatus::of(&found);
+        let warnings = cluster.warnings(&ClusterDir::at("/region".as_ref()));
+        assert!(warnings.contains(&"one HSM only".to_owned()));
+        assert!(warnings.contains(&FILE_SEAL.to_owned()));
+        let cluster_dir = ClusterDir::at(std::path::Path::new("/tmp"));
+        let description = ClusterDescription {
+            cluster_id: "cluster-1".to_owned(),
+            ..ClusterDescription::default()
+        };
+        let json = cluster.to_json(&cluster_dir, &description);
+        let kinds: Vec<_> =
+            json["problems"].as_array().unwrap().iter().map(|it| &it["kind"]).collect();
+        assert_eq!(kinds, ["hsm-down", "single-hsm", "file-seal"]);
+        assert_eq!(json["join-policy"], "automatic");
+        assert_eq!(json["hsms"][1]["lag"], 7);
+        assert_eq!(json["hsms"][2]["running"], false);
+        assert_eq!(json["leader"], "hsm-1");
+    }
+}

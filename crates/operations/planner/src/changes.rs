@@ -1,0 +1,248 @@
+//! `add`, `replace` and `leave`. They only say which members there should be; `members` does the rest.
+
+use strongroom_description::{HsmDescription, PendingRemoval, ServerLocation};
+use strongroom_wire::admin::HsmState;
+
+use crate::enrolment::{Enrolment, check_locations};
+use crate::members::has_joined;
+use crate::planner::{LEADER_TIMEOUT, Need, Planner, Reword as _};
+use crate::refusal::refuse;
+use crate::{Condition, ServerState, Step, Target, mismatches, records};
+
+impl Planner<'_> {
+    pub(crate) fn add(&self, locations: &[ServerLocation]) -> Need {
+        check_locations(locations)?;
+        self.observe(locations)?;
+        let record = records::of_add(locations);
+        for location in locations {
+            self.enrol(
+                self.description().clone(),
+                &Enrolment { location, replaces: None, record: &record },
+            )?;
+        }
+        self.reconcile()?;
+        self.check_running(locations)
+    }
+
+    /// Other members that are down are only reported, but these were asked for.
+    fn check_running(&self, locations: &[ServerLocation]) -> Need {
+        for hsm in self.staying().filter(|hsm| locations.iter().any(|it| hsm.is_on(it))) {
+            if let Err(problem) = self.state.report(hsm) {
+                let (name, option) = (hsm.name(), self.option());
+                refuse!(
+                    ServerUnavailable,
+                    "{problem}\nIf its data is lost, run `strongroom replace {name}{option}`"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn replace(&self, name: &str, new: Option<&ServerLocation>, force: bool) -> Need {
+        let found = self.initial().description().find_hsm(name);
+        let Some((old, new)) = found.and_then(|old| Some((old, new.or(old.location())?))) else {
+            return self.finish_replacement(name, new, force);
+        };
+        let is_same_machine = self.initial_hsm_id(new)? == Some(&old.hsm_id);
+        if !is_same_machine {
+            self.check_is_no_member(old, new)?;
+        }
+        let is_distrusted = force || self.is_distrusted(old);
+        let is_healthy = !is_distrusted && self.was_healthy(old);
+        if is_same_machine && is_healthy && old.leaving.is_none() {
+            self.report(
+                "stays",
+                format_args!("{new} runs {} and is healthy, so it stays", old.hsm_id),
+            )?;
+            return self.add(std::slice::from_ref(new));
+        }
+        let record = records::of_replace(old, new, is_distrusted);
+        let enrolment = Enrolment { location: new, replaces: Some(&old.hsm_id), record: &record };
+        let mut marked = self.description().clone();
+        if is_healthy && !is_same_machine {
+            // It can give a receipt for its secrets, and the cluster is never short of a member.
+            self.enrol(self.description().clone(), &enrolment)?;
+            self.reconcile_servers()?;
+            marked.mark_for_removal(&old.hsm_id, PendingRemoval::default());
+            self.save_with_record(marked, &record)?;
+            return self.reconcile();
+        }
+        if self.initial().description().hsms.len() == 1 {
+            refuse!(
+                RemovalRefused,
+                "{} is the only server. If it works, add another with `strongroom add` first. If it is lost, only a \
+                 backup has its keys: use `strongroom restore`",
+                old.whereabouts()
+            );
+        }
+        marked.mark_for_removal(
+            &old.hsm_id,
+            PendingRemoval { force: true, distrusted: is_distrusted, successor: None },
+        );
+        if is_same_machine && !marked.staying().iter().any(|hsm| hsm.is_on(new)) {
+            // It takes a token again only once it is erased.
+            self.check_seal(old, new)?;
+            self.save_with_record(marked.clone(), &record)?;
+            self.reconcile_servers()?;
+        }
+        self.enrol(marked, &enrolment)?;
+        self.reconcile()
+    }
+
+    /// The HSM that a named server had when the command began.
+    fn initial_hsm_id(&self, location: &ServerLocation) -> Need<Option<&String>> {
+        self.server(location)?;
+        match self.initial().server(location) {
+            Some(ServerState::Unreachable(problem) | ServerState::Refusing(_, problem)) => {
+                refuse!(ServerUnavailable, "{problem}")
+            }
+            state => Ok(state.and_then(ServerState::claimed).map(|it| &it.hsm_id)),
+        }
+    }
+
+    /// Replacing a server by another member would only shrink the cluster. An interrupted `replace` may have added it,
+    /// though.
+    fn check_is_no_member(&self, old: &HsmDescription, new: &ServerLocation) -> Need {
+        let Some(hsm_id) = self.initial_hsm_id(new)? else { return Ok(()) };
+        let server =
+            self.initial().description().hsm(hsm_id).ok().and_then(|hsm| hsm.server.as_ref());
+        let Some(server) = server.filter(|it| it.has_joined) else { return Ok(()) };
+        let is_recorded = self
+            .record_of_leaving(&old.hsm_id)
+            .is_some_and(|it| it.joining.iter().any(|it| it.name == new.name));
+        if is_recorded || old.leaving.is_some() || server.replaces.as_ref() == Some(&old.hsm_id) {
+            return Ok(());
+        }
+        refuse!(
+            ServerInUse,
+            "{} is a member already, so it can't replace {name}. Name an empty server, or shrink the cluster with \
+             `strongroom leave {name}{}`",
+            server.location,
+            self.option(),
+            name = old.name(),
+        )
+    }
+
+    /// An interrupted `--force` must still end with a new key, from whichever directory.
+    fn is_distrusted(&self, hsm: &HsmDescription) -> bool {
+        hsm.leaving.as_ref().is_some_and(|it| it.distrusted)
+            || self.record_of_leaving(&hsm.hsm_id).is_some_and(|it| it.distrusted)
+    }
+
+    /// Whether it worked when the command began, or only waited to start or join.
+    fn was_healthy(&self, hsm: &HsmDescription) -> bool {
+        let Some(server) = self.initial().server_of(hsm) else { return false };
+        !has_joined(hsm)
+            || server.hsm.as_ref().is_ok_and(|it| {
+                matches!(it.status.state(), HsmState::Serving | HsmState::CatchingUp)
+                    && it.impairment.is_none()
+            })
+    }
+
+    fn check_seal(&self, old: &HsmDescription, location: &ServerLocation) -> Need {
+        let server = self.initial().server(location).and_then(ServerState::claimed);
+        if server.is_some_and(|it| !it.info.is_version_0_3()) {
+            self.once(Step::CheckSeal(Target::at(&old.hsm_id, location))).reword(|problem| {
+                format!("{problem}\nNothing was changed: the new HSM needs a seal first.")
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The old server is not in the description: an interrupted `replace` or a `recover` may have removed it.
+    fn finish_replacement(&self, name: &str, new: Option<&ServerLocation>, force: bool) -> Need {
+        let departed = self.initial().description().find_departed(name);
+        let recorded = self.record_of_leaving(name).and_then(|it| it.leaving.as_ref());
+        let port_offset = self.description().hsms.first().map_or(0, |hsm| hsm.port_offset);
+        let former = departed.and_then(|hsm| hsm.location().cloned()).or_else(|| {
+            Some(ServerLocation { name: recorded?.name.clone(), port_offset, via: None })
+        });
+        let Some(former) = former else {
+            refuse!(
+                UnknownServer,
+                "the cluster has no server {name}. `strongroom status{option}` lists them, and `strongroom add \
+                 SERVER{option}` adds one",
+                option = self.option()
+            );
+        };
+        let new = std::slice::from_ref(new.unwrap_or(&former));
+        self.observe(new)?;
+        self.report_departed(name, force)?;
+        self.add(new)
+    }
+
+    /// For a repeated command. `force` comes too late for an HSM that has given a receipt.
+    fn report_departed(&self, name: &str, force: bool) -> Need {
+        let departed = self.initial().description().find_departed(name);
+        let is_recorded_as_forced = self.record_of_leaving(name).is_some_and(|it| it.distrusted);
+        if force && !is_recorded_as_forced {
+            let leaving = departed.and_then(|hsm| hsm.leaving.as_ref());
+            let name = departed.map_or_else(|| name.to_owned(), HsmDescription::name);
+            mismatches::check_left_by_force(&name, leaving, self.option())?;
+        }
+        let Some(hsm) = departed else {
+            return self.report("departed", format_args!("{name} has left the cluster already"));
+        };
+        self.observe(&Vec::from_iter(hsm.location().cloned()))?;
+        let name = hsm.name();
+        self.report("departed", format_args!("{name} has left the cluster already"))?;
+        if self.initial().server_of(hsm).is_some() {
+            let cure = "If nobody needs them, stop the server and empty its --dir";
+            self.report(
+                "not erased",
+                format_args!("! {name} is not erased, and may have old keys. {cure}"),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Other HSMs that are down or yet to join stay so, and are only reported.
+    pub(crate) fn leave(&self, name: &str, force: bool) -> Need {
+        let initial = self.initial().description();
+        let is_named = |record: &_| {
+            records::adds(
+                record,
+                initial
+                    .find_hsm(name)
+                    .map_or(name, |hsm| hsm.location().map_or(name, |it| &it.name)),
+            )
+        };
+        if let Some(hsm) = initial.find_hsm(name) {
+            let (force, mut marked) =
+                (force || self.is_distrusted(hsm), self.description().clone());
+            marked.mark_for_removal(
+                &hsm.hsm_id,
+                PendingRemoval { force, distrusted: force, successor: None },
+            );
+            self.save_with_record(marked, &records::of_leave(hsm, force))?;
+        } else if initial.find_departed(name).is_some() || self.record_of_leaving(name).is_some() {
+            // A server that never joined had no keys.
+            self.report_departed(
+                name,
+                force && initial.find_departed(name).is_none_or(has_joined),
+            )?;
+        } else if self.request.has_kit && self.initial().unfinished().iter().any(is_named) {
+            self.report(
+                "given up",
+                format_args!(
+                    "{name} is no longer expected. If it is claimed, `add` erases it first"
+                ),
+            )?;
+        } else {
+            refuse!(UnknownServer, "{}", strongroom_description::UnknownHsm(name.to_owned()));
+        }
+        self.remove_marked()?;
+        if self.leader()?.status.changing {
+            self.wait_at_most(Condition::StableVoters, LEADER_TIMEOUT)?;
+        }
+        self.report_members_out_of_service()?;
+        self.publish_members()?;
+        if self.request.has_kit {
+            self.update_gateways()?;
+        }
+        // The record of this command has taken the server out of the earlier one.
+        self.clear_records(|record| {
+            self.initial().unfinished().iter().any(|it| it.text == record.text && is_named(it))
+        })
+    }
+}

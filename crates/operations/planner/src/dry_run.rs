@@ -1,0 +1,269 @@
+//! `--dry-run`: the real servers are observed once, and each step changes only that observation, as if it had succeeded.
+
+use std::time::Duration;
+
+use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
+use strongroom_protocols::server::ServerInfo;
+use strongroom_vault::LEVEL;
+use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::message::{ClusterPhase, MemberRole};
+use strongroom_wire::ownership::{FormerIdentity, KitRotation};
+
+use crate::{
+    ClaimedServer, Effect, Executor, FailureKind, GatewayStep, HsmReport, Observation,
+    RotationStep, ServerState, SetupStep, Step, Target, Unavailable, is_member, records,
+};
+
+/// Longer than any wait: nothing changes by itself.
+const PAUSE: Duration = Duration::from_secs(3600);
+
+/// Wraps the real executor, and lets it observe, but change nothing.
+pub struct DryRun<E, F> {
+    real: E,
+    /// Hears of each step.
+    announce: F,
+    predicted: Option<Observation>,
+    waited: Duration,
+}
+
+impl<E: Executor, F: FnMut(&Step)> DryRun<E, F> {
+    /// `announce` hears of each step that a real command would take.
+    pub fn new(real: E, announce: F) -> Self {
+        Self { real, announce, predicted: None, waited: Duration::ZERO }
+    }
+}
+
+impl<E: Executor, F: FnMut(&Step)> Executor for DryRun<E, F> {
+    type Error = E::Error;
+
+    fn observe(&mut self, named: &[ServerLocation]) -> Result<Observation, E::Error> {
+        if let Some(predicted) =
+            self.predicted.as_ref().filter(|it| named.iter().all(|name| it.server(name).is_some()))
+        {
+            return Ok(predicted.clone());
+        }
+        let observed = self.real.observe(named)?;
+        let predicted = self.predicted.get_or_insert_with(|| observed.clone());
+        let new: Vec<_> = observed
+            .servers
+            .into_iter()
+            .filter(|it| predicted.server(&it.location).is_none())
+            .collect();
+        predicted.servers.extend(new);
+        // A real command would wait for a member that is a few entries behind.
+        for_members(predicted, |it| (it.status.applied, it.status.changing) = (u64::MAX, false));
+        Ok(predicted.clone())
+    }
+
+    fn execute(&mut self, step: &Step, observation: &Observation) -> Result<Effect, E::Error> {
+        if !matches!(step, Step::Report { .. }) {
+            (self.announce)(step);
+        }
+        if matches!(step, Step::Report { .. } | Step::Rotation(RotationStep::ListAccess)) {
+            return self.real.execute(step, observation);
+        }
+        Ok(predict(self.predicted.insert(observation.clone()), step))
+    }
+
+    fn kind_of(error: &E::Error) -> FailureKind {
+        E::kind_of(error)
+    }
+
+    fn pause(&mut self) -> Duration {
+        self.waited += PAUSE;
+        self.waited
+    }
+}
+
+/// Changes an observation as a step would.
+pub(crate) fn predict(state: &mut Observation, step: &Step) -> Effect {
+    match step {
+        Step::Save(description) | Step::Setup(SetupStep::CreateDirectory(description)) => {
+            state.directory.description = ClusterDescription::clone(description);
+            state.directory.is_stored = true;
+        }
+        Step::RecordUnfinished(record) => for_members(state, |it| {
+            records::insert(it.status.ownership.get_or_insert_default(), record)
+        }),
+        Step::ClearUnfinished(texts) => for_members(state, |it| {
+            records::remove(it.status.ownership.get_or_insert_default(), texts)
+        }),
+        Step::Claim(target) => claim(state, target),
+        Step::EraseUnknown { target, .. } | Step::EraseRemoved(target) => erase(state, target),
+        Step::Start(targets) => targets.iter().for_each(|target| start(state, target)),
+        Step::Initialise(_) => for_members(state, |it| {
+            it.status.set_phase(ClusterPhase::Initialized);
+            it.has_kit_certificate = true;
+        }),
+        Step::Setup(SetupStep::Activate) => {
+            for_members(state, |it| it.status.set_phase(ClusterPhase::Active))
+        }
+        Step::Setup(SetupStep::Restore(target)) => {
+            let mut report = founder(target);
+            report.status.set_phase(ClusterPhase::Active);
+            set_report(state, target, report);
+        }
+        Step::Admit(target) | Step::Reintroduce(target) => admit(state, target),
+        Step::Remove(target) => remove(state, target),
+        Step::SignKey { .. } => for_members(state, |it| it.has_kit_certificate = true),
+        Step::Gateway(kind, GatewayStep::Configure(target, info)) => {
+            if let Some(server) = claimed(state, target) {
+                server.info.gateways.retain(|it| it.kind != *kind);
+                server.info.gateways.push((**info).clone());
+            }
+        }
+        Step::Rotation(RotationStep::Commit) => {
+            state.obeys_former_kit = false;
+            for_members(state, |it| {
+                let ownership = it.status.ownership.get_or_insert_default();
+                (ownership.rotation, ownership.former_identity) =
+                    (Some(KitRotation::default()), Some(FormerIdentity::default()));
+                begin_generation(it);
+            });
+        }
+        Step::Rotation(RotationStep::EndFormerIdentity) => for_members(state, |it| {
+            it.status.ownership.get_or_insert_default().former_identity = None
+        }),
+        // The planner asks only whether these have changed anything that it could not see.
+        Step::WriteClientConfig { .. }
+        | Step::Rotation(RotationStep::PrepareKmipCa)
+        | Step::Gateway(_, GatewayStep::EnrolKey { .. } | GatewayStep::MovePassword { .. }) => {
+            return Effect::Unchanged;
+        }
+        _ => {}
+    }
+    Effect::Changed
+}
+
+fn for_members(state: &mut Observation, mut change: impl FnMut(&mut HsmReport)) {
+    for server in &mut state.servers {
+        if let ServerState::Claimed(server) = &mut server.state
+            && let Ok(report) = &mut server.hsm
+            && is_member(&report.status)
+        {
+            change(report);
+        }
+    }
+}
+
+fn server_state<'a>(state: &'a mut Observation, target: &Target) -> Option<&'a mut ServerState> {
+    state.servers.iter_mut().find(|it| it.location == target.location).map(|it| &mut it.state)
+}
+
+fn claimed<'a>(state: &'a mut Observation, target: &Target) -> Option<&'a mut ClaimedServer> {
+    match server_state(state, target)? {
+        ServerState::Claimed(server) if server.hsm_id == target.hsm_id => Some(server),
+        _ => None,
+    }
+}
+
+fn set_report(state: &mut Observation, target: &Target, report: HsmReport) {
+    if let Some(server) = claimed(state, target) {
+        server.hsm = Ok(report);
+    }
+}
+
+fn claim(state: &mut Observation, target: &Target) {
+    let founds = state.description().hsm(&target.hsm_id).is_ok_and(|hsm| !hsm.joins);
+    let Some(server) = server_state(state, target) else { return };
+    if let ServerState::Empty { address, .. } = *server {
+        let info = ServerInfo {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            founds,
+            ..ServerInfo::default()
+        };
+        let hsm = Err(Unavailable(format!("the HSM of {target} is not started")));
+        *server = ServerState::Claimed(
+            ClaimedServer { hsm_id: target.hsm_id.clone(), address, info, hsm }.into(),
+        );
+    }
+}
+
+fn erase(state: &mut Observation, target: &Target) {
+    let Some(address) = claimed(state, target).map(|it| it.address) else { return };
+    if let Some(server) = server_state(state, target) {
+        *server =
+            ServerState::Empty { address, new_hsm_id: format!("{}-successor", target.hsm_id) };
+    }
+}
+
+/// An HSM that has failed to start before is not expected to start now.
+fn start(state: &mut Observation, target: &Target) {
+    let joins = state.description().hsm(&target.hsm_id).is_ok_and(|hsm| hsm.joins);
+    let mut status =
+        StatusReply { hsm_id: target.hsm_id.clone(), level_known: LEVEL, ..StatusReply::default() };
+    status.set_state(HsmState::Waiting);
+    if claimed(state, target).is_some_and(|it| it.has_no_cluster()) {
+        set_report(
+            state,
+            target,
+            if joins { HsmReport { status, ..HsmReport::default() } } else { founder(target) },
+        );
+    }
+}
+
+fn member(target: &Target) -> MemberStatus {
+    MemberStatus {
+        hsm_id: target.hsm_id.clone(),
+        name: target.location.name.clone(),
+        port_offset: target.location.port_offset.into(),
+        role: MemberRole::Voter.into(),
+        last_contact_ms: Some(0),
+        ..MemberStatus::default()
+    }
+}
+
+fn founder(target: &Target) -> HsmReport {
+    let status = StatusReply {
+        hsm_id: target.hsm_id.clone(),
+        leader: target.hsm_id.clone(),
+        members: vec![member(target)],
+        generation: 1,
+        level: LEVEL,
+        level_known: LEVEL,
+        ..StatusReply::default()
+    };
+    HsmReport { status, ..HsmReport::default() }
+}
+
+fn admit(state: &mut Observation, target: &Target) {
+    let address = state
+        .description()
+        .hsm(&target.hsm_id)
+        .map(|hsm| hsm.address.to_string())
+        .unwrap_or_default();
+    for_members(state, |it| {
+        if it.status.members.iter().all(|member| member.hsm_id != target.hsm_id) {
+            it.status.members.push(MemberStatus { address: address.clone(), ..member(target) });
+        }
+    });
+    if let Some(mut report) = state.leader().cloned() {
+        report.status.hsm_id.clone_from(&target.hsm_id);
+        set_report(state, target, report);
+    }
+}
+
+fn remove(state: &mut Observation, target: &Target) {
+    let gives_receipt = |hsm: &HsmDescription| {
+        state.status(hsm).is_some() && hsm.leaving.as_ref().is_none_or(|it| !it.distrusted)
+    };
+    let has_receipt = state.description().hsm(&target.hsm_id).is_ok_and(gives_receipt);
+    for_members(state, |it| {
+        let members = &mut it.status.members;
+        let count = members.len();
+        members.retain(|member| member.hsm_id != target.hsm_id);
+        // The leader gives a spare its vote.
+        members.iter_mut().for_each(|member| member.set_role(MemberRole::Voter));
+        if members.len() < count && !has_receipt {
+            begin_generation(it);
+        }
+        if it.status.hsm_id == target.hsm_id {
+            it.status.set_state(HsmState::Retired);
+        }
+    });
+}
+
+fn begin_generation(report: &mut HsmReport) {
+    report.status.generation += 1;
+    report.has_kit_certificate = false;
+}

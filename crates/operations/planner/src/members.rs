@@ -1,0 +1,299 @@
+//! Makes the cluster match the description, and tells the directory and the clients the result.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use strongroom_description::HsmDescription;
+use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::health::ProblemKind;
+use strongroom_wire::message::{ClusterPhase, MemberRole};
+
+use crate::planner::{EFFECT_TIMEOUT, ELECTION_TIMEOUT, LEADER_TIMEOUT, Need, Planner};
+use crate::refusal::refuse;
+use crate::{Condition, Decision, FailureKind, Step, Target, is_member, mismatches};
+
+/// The time for an HSM to catch up: with a million keys it has half a gigabyte to write.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// Whether the cluster has ever listed it.
+pub(crate) fn has_joined(hsm: &HsmDescription) -> bool {
+    hsm.server.as_ref().is_some_and(|server| server.has_joined)
+}
+
+impl Planner<'_> {
+    /// The end of most commands. It finishes whatever an interrupted one has left in the directory or the cluster.
+    pub(crate) fn reconcile(&self) -> Need {
+        self.reconcile_servers()?;
+        self.clear_records(|_| false)
+    }
+
+    pub(crate) fn reconcile_servers(&self) -> Need {
+        self.reconcile_members()?;
+        self.update_gateways()
+    }
+
+    pub(crate) fn reconcile_members(&self) -> Need {
+        self.start_hsms()?;
+        self.found_cluster()?;
+        self.remove_marked()?;
+        self.admit_waiting()?;
+        self.await_running_members()?;
+        self.publish_members()
+    }
+
+    /// A member that stays down is only reported; one that should join must run.
+    pub(crate) fn start_hsms(&self) -> Need {
+        let was_started = |hsm: &HsmDescription| {
+            self.history.has_tried(|step| matches!(step, Step::Start(all) if all.iter().any(|it| it.hsm_id == hsm.hsm_id)))
+        };
+        let stopped = self
+            .staying()
+            .filter(|hsm| self.state.server_of(hsm).is_some_and(|it| it.hsm.is_err()));
+        let stopped = Target::all(stopped.filter(|hsm| !was_started(hsm)));
+        if !stopped.is_empty() {
+            return Err(Decision::Run(Step::Start(stopped)));
+        }
+        for hsm in self.staying() {
+            let Err(problem) = self.state.report(hsm) else { continue };
+            if !has_joined(hsm) {
+                if self.state.server_of(hsm).is_some() {
+                    self.wait(Condition::Effect, EFFECT_TIMEOUT)?;
+                }
+                refuse!(
+                    JoinUnfinished,
+                    "{problem}\nIt is yet to join. Repeat this command, or give it up: `strongroom leave {} --force{}`",
+                    hsm.whereabouts(),
+                    self.option()
+                );
+            }
+            self.report(&hsm.hsm_id, format_args!("! {problem}"))?;
+        }
+        Ok(())
+    }
+
+    /// Signs a new cluster's first key. Only the first server's, and only before any has joined: otherwise a server could
+    /// have any key signed, by claiming to have no owner.
+    pub(crate) fn found_cluster(&self) -> Need {
+        let hsms = &self.description().hsms;
+        let has_owner = hsms.iter().any(has_joined)
+            || self.state.members().any(|it| it.status.phase() != ClusterPhase::Uninitialized);
+        if !has_owner && let Some(founder) = self.staying().find(|hsm| !hsm.joins) {
+            self.leader()?;
+            return Target::of(founder).map_or(Ok(()), |it| self.run(Step::Initialise(it)));
+        }
+        // From here on there is a cluster: an HSM that loses its directory must not make another.
+        let mut description = self.description().clone();
+        description.hsms.iter_mut().for_each(|hsm| hsm.joins = true);
+        self.save(description)
+    }
+
+    /// Under the join policy `quorum`, each HSM asks for its approvals before the command ends.
+    fn admit_waiting(&self) -> Need {
+        let mut unapproved = Vec::new();
+        for (hsm, status) in self.staying().filter_map(|hsm| Some((hsm, self.state.status(hsm)?))) {
+            let Some(target) = Target::of(hsm).filter(|_| status.state() == HsmState::Waiting)
+            else {
+                continue;
+            };
+            if let Some(problem) =
+                mismatches::too_old(hsm, status, self.leader()?.status.level, self.option())
+            {
+                refuse!(
+                    VersionTooOld,
+                    "{problem}\nIf this command is `init` or `restore`, repeat it instead of `add`"
+                );
+            }
+            self.check_name_is_free(&target)?;
+            match self.attempt(Step::Admit(target))? {
+                Ok(_) => {}
+                Err((FailureKind::Prohibited, refusal)) => unapproved.push(refusal.message),
+                Err((_, refusal)) => return Err(refusal.into()),
+            }
+        }
+        if !unapproved.is_empty() {
+            refuse!(JoinUnfinished, "{}", unapproved.join("\n"));
+        }
+        Ok(())
+    }
+
+    /// Another command's admission may have been committed late, after its server was erased.
+    fn check_name_is_free(&self, Target { hsm_id, location }: &Target) -> Need {
+        let mut members = self.leader()?.status.members.iter();
+        if let Some(other) = members.find(|it| it.name == location.name && it.hsm_id != *hsm_id) {
+            refuse!(
+                ServerInUse,
+                "the cluster already has {id} under the name {location}, but another HSM answers there. Run `strongroom leave \
+                 {id} --force{}`, and repeat this command",
+                self.option(),
+                id = other.hsm_id,
+            );
+        }
+        Ok(())
+    }
+
+    /// HSMs that a recovery has given up may still run, but never serve again: nothing waits for them.
+    fn await_running_members(&self) -> Need {
+        let is_given_up = |status: &StatusReply| {
+            let is_unlisted =
+                |leader: &StatusReply| leader.members.iter().all(|it| it.hsm_id != status.hsm_id);
+            status.state() == HsmState::Retired
+                && self.state.leader().is_some_and(|it| is_unlisted(&it.status))
+        };
+        let running: Vec<_> = self
+            .staying()
+            .filter(|hsm| self.state.status(hsm).is_some_and(|it| !is_given_up(it)))
+            .collect();
+        let targets = Target::all(running.iter().copied());
+        let is_confirmed = |step: &Step| matches!(step, Step::ConfirmReady(all) if targets.iter().all(|it| all.contains(it)));
+        let removal = self.history.last_success(|step| matches!(step, Step::Remove(_)));
+        if self.history.last_success(is_confirmed) > removal {
+            return Ok(());
+        }
+        if running.iter().any(|hsm| self.is_listed_elsewhere(hsm)) {
+            self.once(Step::UpdateAddresses(targets.clone()))?;
+        }
+        match running[..] {
+            [] | [_] => self.check_impairments(&running)?,
+            _ => self.await_ready(&running)?,
+        }
+        Err(Decision::Run(Step::ConfirmReady(targets)))
+    }
+
+    /// Each HSM announces its own address, but if all have moved at once, none can tell another.
+    fn is_listed_elsewhere(&self, hsm: &HsmDescription) -> bool {
+        let others = self.state.members().filter(|it| it.status.hsm_id != hsm.hsm_id);
+        others
+            .flat_map(|it| &it.status.members)
+            .any(|it| it.hsm_id == hsm.hsm_id && it.address != hsm.address.to_string())
+    }
+
+    /// Waits until these members serve and have caught up, and the voters are stable.
+    pub(crate) fn await_ready(&self, hsms: &[&HsmDescription]) -> Need {
+        self.check_impairments(hsms)?;
+        let statuses: Vec<_> = hsms.iter().filter_map(|hsm| self.state.status(hsm)).collect();
+        let outdated = with_outdated_membership(&statuses);
+        for target in
+            Target::all(hsms.iter().copied().filter(|hsm| outdated.contains(&hsm.hsm_id.as_str())))
+        {
+            self.once(Step::Reintroduce(target))?;
+        }
+        let behind: Vec<_> = hsms.iter().filter_map(|hsm| self.unreadiness(hsm)).collect();
+        if behind.is_empty() {
+            return Ok(());
+        }
+        let catches_up = statuses.iter().any(|it| it.state() == HsmState::CatchingUp);
+        self.wait(Condition::Ready, if catches_up { CATCH_UP_TIMEOUT } else { LEADER_TIMEOUT })?;
+        refuse!(NotReady, "{}", behind.join("\n"))
+    }
+
+    fn check_impairments(&self, hsms: &[&HsmDescription]) -> Need {
+        let mut impairments = Vec::new();
+        for report in hsms.iter().filter_map(|hsm| self.state.report(hsm).ok()) {
+            // Others bring an older disk up to date once they have a leader.
+            if report.status.older_by.is_some() && hsms.len() > 1 {
+                if self.state.leader().is_some() {
+                    continue;
+                }
+                self.wait(Condition::Election, ELECTION_TIMEOUT)?;
+            }
+            impairments.extend(report.impairment.clone());
+        }
+        if !impairments.is_empty() {
+            refuse!(NotReady, "{}", impairments.join("\n"));
+        }
+        Ok(())
+    }
+
+    fn unreadiness(&self, hsm: &HsmDescription) -> Option<String> {
+        let id = &hsm.hsm_id;
+        // Another copy of the directory may have removed it meanwhile.
+        if has_joined(hsm)
+            && self
+                .state
+                .leader()
+                .is_some_and(|it| it.status.members.iter().all(|it| it.hsm_id != *id))
+        {
+            return None;
+        }
+        let status = match self.state.report(hsm) {
+            Ok(report) => &report.status,
+            Err(problem) => return Some(problem.0),
+        };
+        match status.state() {
+            HsmState::Serving
+                if self.history.commit_goal.is_some_and(|goal| status.applied < goal) =>
+            {
+                Some(format!("{id} has not caught up"))
+            }
+            HsmState::Serving => status
+                .changing
+                .then(|| "a change of the voting members is still in progress".to_owned()),
+            state => Some(format!("{id} is not ready: {}", state.description())),
+        }
+    }
+
+    pub(crate) fn report_members_out_of_service(&self) -> Need {
+        for hsm in &self.description().hsms {
+            match self.state.report(hsm).map(|it| it.status.state()) {
+                Ok(HsmState::Serving) => {}
+                Ok(state) => self.report(
+                    &hsm.hsm_id,
+                    format_args!("! {} is {}", hsm.name(), state.description()),
+                )?,
+                Err(problem) => self.report(&hsm.hsm_id, format_args!("! {problem}"))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes who has joined, signs a new key, and writes `client.json`.
+    pub(crate) fn publish_members(&self) -> Need {
+        let (leader, mut description) = (&self.leader()?.status, self.description().clone());
+        description.lineage_id = Some(leader.lineage_id());
+        for hsm in &mut description.hsms {
+            let member = leader.members.iter().find(|member| member.hsm_id == hsm.hsm_id);
+            if let (Some(server), Some(member)) = (&mut hsm.server, member) {
+                server.has_joined = true;
+                hsm.zone.clone_from(&member.zone);
+            }
+        }
+        self.save(description)?;
+        self.sign_key()?;
+        self.once(Step::WriteClientConfig {
+            servers: Target::all(self.staying()),
+            generation: leader.generation,
+        })
+        .map(drop)
+    }
+
+    /// Signs the key that the cluster has made after it lost a server, got a new kit or was restored.
+    pub(crate) fn sign_key(&self) -> Need {
+        let leader = self.leader()?;
+        let is_signed = leader.has_kit_certificate
+            && leader.status.problems_of(ProblemKind::ClusterKeyUnsigned).next().is_none();
+        if self.request.has_kit && !is_signed {
+            self.once(Step::SignKey { generation: leader.status.generation })?;
+        }
+        Ok(())
+    }
+}
+
+/// The ids of the members that know none of the current voters. They were away while all others were replaced, so they
+/// admit no caller.
+pub fn with_outdated_membership<'a>(statuses: &[&'a StatusReply]) -> Vec<&'a str> {
+    let is_current = |status: &&&StatusReply| {
+        is_member(status) && !status.witness && status.cut_off_ms == 0 && !status.leader.is_empty()
+    };
+    let Some(current) = statuses.iter().find(is_current) else { return Vec::new() };
+    let voters = current.members.iter().filter(|member| member.role() != MemberRole::Learner);
+    let voters: BTreeSet<_> = voters.map(|member| &member.fingerprint).collect();
+    let is_outdated = |own: &&&StatusReply| {
+        own.state() == HsmState::CutOff
+            && current.members.iter().any(|member| member.hsm_id == own.hsm_id)
+            && !own
+                .members
+                .iter()
+                .any(|other| other.hsm_id != own.hsm_id && voters.contains(&other.fingerprint))
+    };
+    statuses.iter().filter(is_outdated).map(|status| status.hsm_id.as_str()).collect()
+}

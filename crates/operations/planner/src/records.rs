@@ -1,0 +1,211 @@
+//! The cluster's records of unfinished commands, from level 4 on.
+//!
+//! A record lets `status` name the command, and tells another directory what only the first one knew: which server
+//! replaces which, and that the old one is distrusted. It admits no server, and no command acts on it unasked.
+
+use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
+use strongroom_files::escape::shell_quote;
+use strongroom_vault::level::RECORDS_OWNER_COMMANDS;
+use strongroom_wire::ownership::{CommandKind, Ownership, PlannedServer, UnfinishedCommand};
+
+use crate::planner::{Need, Planner};
+use crate::{Setup, Step};
+
+/// Older records make room for newer ones.
+const RECORDS_MAX: usize = 16;
+
+/// Carries out [`Step::RecordUnfinished`].
+pub fn insert(ownership: &mut Ownership, record: &UnfinishedCommand) {
+    let leaver = |record: &UnfinishedCommand| record.leaving.as_ref().map(|it| it.hsm_id.clone());
+    // A backup has the records of the cluster that made it.
+    let is_superseded = |old: &UnfinishedCommand| {
+        record.kind() == CommandKind::Restore
+            || old.text == record.text
+            || leaver(old).is_some_and(|it| Some(it) == leaver(record))
+    };
+    ownership.unfinished.retain(|old| !is_superseded(old));
+    // Otherwise `status` would ask for the leaver to be added again.
+    for old in ownership.unfinished.iter_mut().filter(|old| old.kind() == CommandKind::Members) {
+        old.joining.retain(|server| Some(&server.hsm_id) != leaver(record).as_ref());
+    }
+    ownership.unfinished.push(record.clone());
+    ownership.unfinished.drain(..ownership.unfinished.len().saturating_sub(RECORDS_MAX));
+}
+
+/// Carries out [`Step::ClearUnfinished`].
+pub fn remove(ownership: &mut Ownership, texts: &[String]) {
+    ownership.unfinished.retain(|record| !texts.contains(&record.text));
+}
+
+fn new(kind: CommandKind, verb: &str, joining: &[ServerLocation]) -> UnfinishedCommand {
+    let text = joining
+        .iter()
+        .fold(verb.to_owned(), |text, it| format!("{text} {}", shell_quote(&it.to_string())));
+    let joining = joining
+        .iter()
+        .map(|it| PlannedServer { name: it.name.clone(), hsm_id: String::new() })
+        .collect();
+    UnfinishedCommand { kind: kind.into(), text, joining, ..UnfinishedCommand::default() }
+}
+
+fn with_leaver(
+    mut record: UnfinishedCommand,
+    hsm: &HsmDescription,
+    distrusted: bool,
+) -> UnfinishedCommand {
+    if distrusted {
+        record.text += " --force";
+    }
+    let leaving = Some(PlannedServer { name: hsm.name(), hsm_id: hsm.hsm_id.clone() });
+    UnfinishedCommand { leaving, distrusted, ..record }
+}
+
+pub(crate) fn of_add(locations: &[ServerLocation]) -> UnfinishedCommand {
+    new(CommandKind::Members, "add", locations)
+}
+
+/// It names the old HSM by its id, because the name may soon lead to the new one.
+pub(crate) fn of_replace(
+    old: &HsmDescription,
+    location: &ServerLocation,
+    distrusted: bool,
+) -> UnfinishedCommand {
+    let record = new(
+        CommandKind::Members,
+        &format!("replace {}", old.hsm_id),
+        std::slice::from_ref(location),
+    );
+    with_leaver(record, old, distrusted)
+}
+
+pub(crate) fn of_leave(hsm: &HsmDescription, distrusted: bool) -> UnfinishedCommand {
+    with_leaver(new(CommandKind::Members, &format!("leave {}", hsm.hsm_id), &[]), hsm, distrusted)
+}
+
+/// `init` finishes a restore too, and needs no backup for that.
+pub(crate) fn of_setup(
+    kind: CommandKind,
+    setup: &Setup,
+    description: &ClusterDescription,
+) -> UnfinishedCommand {
+    let mut record = new(kind, "init", &setup.servers);
+    let mut gateways = setup.gateways.clone();
+    gateways.extend(
+        description
+            .gateway_kinds()
+            .filter(|it| setup.gateways.iter().all(|(kind, _)| kind != it))
+            .map(|it| (it, Vec::new())),
+    );
+    for (kind, names) in gateways {
+        record.text += &format!(" --{}", kind.command());
+        names.iter().for_each(|name| {
+            record.text += &format!(" --{}-name {}", kind.command(), shell_quote(name))
+        });
+    }
+    if setup.pin {
+        record.text += " --pin";
+    }
+    record
+}
+
+pub(crate) fn of_finish_rotation() -> UnfinishedCommand {
+    new(CommandKind::FinishRotation, "kit rotate --finish", &[])
+}
+
+/// Whether it is an `add` or `replace` for the server with this name or HSM.
+pub(crate) fn adds(record: &UnfinishedCommand, id_or_name: &str) -> bool {
+    record.kind() == CommandKind::Members
+        && record.joining.iter().any(|it| is_named(it, id_or_name))
+}
+
+fn is_named(server: &PlannedServer, id_or_name: &str) -> bool {
+    server.hsm_id == id_or_name
+        || id_or_name.parse().is_ok_and(|it: ServerLocation| it.name == server.name)
+}
+
+impl<'a> Planner<'a> {
+    /// The record, from before this command, of the removal of the server with this name or HSM.
+    pub(crate) fn record_of_leaving(&self, id_or_name: &str) -> Option<&'a UnfinishedCommand> {
+        self.initial()
+            .unfinished()
+            .iter()
+            .rfind(|it| it.leaving.as_ref().is_some_and(|it| is_named(it, id_or_name)))
+    }
+
+    /// Saves a description that has new intentions, after the cluster has heard of them.
+    pub(crate) fn save_with_record(
+        &self,
+        description: ClusterDescription,
+        record: &UnfinishedCommand,
+    ) -> Need {
+        if description != *self.description() {
+            self.record(&description, record)?;
+        }
+        self.save(description)
+    }
+
+    /// Records a command, with the ids that `description` has for its new servers. The command goes on without a record:
+    /// its later steps report the cause.
+    pub(crate) fn record(
+        &self,
+        description: &ClusterDescription,
+        record: &UnfinishedCommand,
+    ) -> Need {
+        if !self.request.has_kit || self.leader()?.status.level < RECORDS_OWNER_COMMANDS {
+            return Ok(());
+        }
+        let mut record = record.clone();
+        let old = record.leaving.as_ref().map(|it| it.hsm_id.clone());
+        for server in &mut record.joining {
+            let is_new = |hsm: &&HsmDescription| {
+                hsm.name() == server.name && Some(&hsm.hsm_id) != old.as_ref()
+            };
+            server.hsm_id = description
+                .hsms
+                .iter()
+                .rfind(is_new)
+                .map(|hsm| hsm.hsm_id.clone())
+                .unwrap_or_default();
+        }
+        if !self.state.unfinished().contains(&record) {
+            let _ = self.attempt(Step::RecordUnfinished(record.into()))?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the records whose work is done, and those that this command `ends`.
+    pub(crate) fn clear_records(&self, ends: impl Fn(&UnfinishedCommand) -> bool) -> Need {
+        let members = &self.leader()?.status.members;
+        let done = self.state.unfinished().iter().filter(|it| it.is_complete(members) || ends(it));
+        let texts: Vec<_> = done.map(|it| it.text.clone()).collect();
+        if self.request.has_kit && !texts.is_empty() {
+            self.once(Step::ClearUnfinished(texts))?;
+        }
+        Ok(())
+    }
+
+    /// After a refusal: deletes this command's record, if the command has left nothing to finish.
+    pub(crate) fn withdraw_record(&self) -> Need {
+        let description = self.description();
+        let is_untouched = |record: &UnfinishedCommand| {
+            record.kind() == CommandKind::Members
+                && record.joining.iter().all(|it| description.hsm(&it.hsm_id).is_err())
+                && record
+                    .leaving
+                    .iter()
+                    .all(|it| description.hsm(&it.hsm_id).is_ok_and(|hsm| hsm.leaving.is_none()))
+        };
+        let is_own = |record: &UnfinishedCommand| {
+            self.initial().unfinished().iter().all(|earlier| earlier.text != record.text)
+                && self
+                    .history
+                    .has_tried(|step| matches!(step, Step::RecordUnfinished(it) if **it == *record))
+        };
+        if let Some(record) =
+            self.state.unfinished().iter().find(|it| is_own(it) && is_untouched(it))
+        {
+            let _ = self.attempt(Step::ClearUnfinished(vec![record.text.clone()]))?;
+        }
+        Ok(())
+    }
+}

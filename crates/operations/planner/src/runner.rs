@@ -1,0 +1,82 @@
+//! The one loop that runs a command: observe, plan, execute.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use strongroom_description::ServerLocation;
+
+use crate::{
+    Decision, Effect, Failure, FailureKind, History, Observation, Refusal, Request, Step, plan,
+};
+
+/// Does the I/O of a command.
+pub trait Executor {
+    /// Why a step or an observation has failed.
+    type Error: std::fmt::Display;
+
+    /// Observes the directory, its servers, and those that are `named`.
+    fn observe(&mut self, named: &[ServerLocation]) -> Result<Observation, Self::Error>;
+
+    /// Carries out a step that was planned on this observation.
+    fn execute(&mut self, step: &Step, observation: &Observation) -> Result<Effect, Self::Error>;
+
+    /// The kind of a step's error.
+    fn kind_of(error: &Self::Error) -> FailureKind;
+
+    /// Waits a moment. Returns the time since any fixed point.
+    fn pause(&mut self) -> Duration;
+}
+
+/// Why [`run`] has ended early.
+#[derive(Debug)]
+pub enum Stopped<E> {
+    /// The planner has refused to go on, perhaps because of this error of a step.
+    Refused(Refusal, Option<E>),
+    /// The directory could not be observed.
+    Failed(E),
+}
+
+/// Runs a command until it is done or refused.
+pub fn run<E: Executor>(executor: &mut E, request: &Request) -> Result<(), Stopped<E::Error>> {
+    let (mut history, mut named) = (History::default(), Vec::new());
+    let (mut errors, mut waits) = (BTreeMap::new(), BTreeMap::new());
+    let mut current = None;
+    loop {
+        let observation = match current.take() {
+            Some(observation) => observation,
+            None => Observation {
+                suspect: request.command.suspect(),
+                ..executor.observe(&named).map_err(Stopped::Failed)?
+            },
+        };
+        history.observe(&observation);
+        match plan(request, &observation, &history) {
+            Decision::Done => return Ok(()),
+            Decision::Observe(locations) => named.extend(locations),
+            Decision::Run(step) => {
+                let outcome = executor.execute(&step, &observation).map_err(|error| {
+                    let failure = Failure { kind: E::kind_of(&error), message: error.to_string() };
+                    errors.insert(history.steps.len(), error);
+                    failure
+                });
+                current = matches!(step, Step::Report { .. }).then_some(observation);
+                history.record(step, outcome);
+                waits.clear();
+            }
+            Decision::Wait(condition, timeout) => {
+                let now = executor.pause();
+                if now - *waits.entry(condition).or_insert(now) >= timeout {
+                    history.time_out(condition);
+                }
+            }
+            Decision::Refuse(refusal) if history.refusal.is_none() => {
+                history.stop(refusal);
+                current = Some(observation);
+            }
+            Decision::Refuse(refusal) => {
+                let error = refusal.failed_step.and_then(|at| errors.remove(&at));
+                return Err(Stopped::Refused(refusal, error));
+            }
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! The commands by value. The servers are an [`Observation`] that each step changes as a dry run predicts.
+
+use std::time::Duration;
+
+use strongroom_description::{ClusterDescription, ServerLocation};
+
+use crate::dry_run::predict;
+use crate::*;
+
+/// Servers, and a command that is killed after so many steps.
+struct Model {
+    state: Observation,
+    steps: Vec<Step>,
+    steps_left: usize,
+    failing: fn(&Step) -> bool,
+    waited: Duration,
+}
+
+impl Executor for Model {
+    type Error = &'static str;
+
+    fn observe(&mut self, _: &[ServerLocation]) -> Result<Observation, Self::Error> {
+        if self.steps_left == 0 { Err("killed") } else { Ok(self.state.clone()) }
+    }
+
+    fn execute(&mut self, step: &Step, _: &Observation) -> Result<Effect, Self::Error> {
+        self.steps_left = self.steps_left.checked_sub(1).ok_or("killed")?;
+        self.steps.push(step.clone());
+        if (self.failing)(step) { Err("failed") } else { Ok(predict(&mut self.state, step)) }
+    }
+
+    fn kind_of(_: &Self::Error) -> FailureKind {
+        FailureKind::Other
+    }
+
+    fn pause(&mut self) -> Duration {
+        self.waited += Duration::from_secs(60);
+        self.waited
+    }
+}
+
+fn locations(names: &str) -> Vec<ServerLocation> {
+    names.split(' ').map(|it| it.parse().unwrap()).collect()
+}
+
+fn setup(names: &str) -> Setup {
+    Setup { servers: locations(names), has_new_kit: true, ..Setup::default() }
+}
+
+fn replace(old: &str, new: &str) -> Command {
+    Command::Replace { old: old.to_owned(), new: locations(new).pop(), force: false }
+}
+
+fn leave(name: &str) -> Command {
+    Command::Leave { hsm: name.to_owned(), force: false }
+}
+
+fn rotate() -> Command {
+    Command::RotateKit { file: "kit".to_owned(), is_saved: false }
+}
+
+impl Model {
+    /// Four empty servers, `a` to `d`.
+    fn empty() -> Self {
+        let server = |(location, host): (ServerLocation, u8)| ObservedServer {
+            state: ServerState::Empty {
+                address: [10, 0, 0, host].into(),
+                new_hsm_id: format!("hsm-{location}"),
+            },
+            location,
+        };
+        let state = Observation {
+            directory: Directory {
+                description: ClusterDescription::new("cluster-test", false),
+                ..Directory::default()
+            },
+            servers: locations("a b c d").into_iter().zip(1..).map(server).collect(),
+            ..Observation::default()
+        };
+        Self { state, steps: Vec::new(), steps_left: 0, failing: |_| false, waited: Duration::ZERO }
+    }
+
+    fn cluster(names: &str) -> Self {
+        let mut model = Self::empty();
+        assert_eq!(model.run(Command::Init(setup(names))), None);
+        model
+    }
+
+    /// Returns whether it has ended before it was killed, and with which refusal.
+    fn run_for(&mut self, command: Command, steps: usize) -> Option<Option<Reason>> {
+        (self.steps, self.steps_left) = (Vec::new(), steps);
+        match run(self, &Request { command, has_kit: true }) {
+            Ok(()) => Some(None),
+            Err(Stopped::Refused(refusal, _)) if self.steps_left > 0 => Some(Some(refusal.reason)),
+            Err(_) => None,
+        }
+    }
+
+    fn run(&mut self, command: Command) -> Option<Reason> {
+        self.run_for(command, 1000).expect("it ends")
+    }
+
+    fn switch_off(&mut self, name: &str) {
+        let server = self.state.servers.iter_mut().find(|it| it.location.name == name).unwrap();
+        server.state = ServerState::Unreachable(Unavailable("off".to_owned()));
+    }
+
+    fn report(&mut self, name: &str) -> &mut HsmReport {
+        let server = self.state.servers.iter_mut().find(|it| it.location.name == name).unwrap();
+        let ServerState::Claimed(server) = &mut server.state else {
+            panic!("{name} is not claimed")
+        };
+        server.hsm.as_mut().unwrap()
+    }
+
+    fn members(&self) -> String {
+        let members = &self.state.leader().unwrap().status.members;
+        Vec::from_iter(members.iter().map(|it| it.name.as_str())).join(" ")
+    }
+
+    fn position(&self, is_such: fn(&Step) -> bool) -> Option<usize> {
+        self.steps.iter().position(is_such)
+    }
+}
+
+#[test]
+fn healthy_server_leaves_after_its_successor_joins_and_a_lost_one_before() {
+    for is_lost in [false, true] {
+        let mut model = Model::cluster("a b c");
+        if is_lost {
+            model.switch_off("c");
+        }
+        assert_eq!(model.run(replace("c", "d")), None);
+        let removal = model.position(|it| matches!(it, Step::Remove(_))).unwrap();
+        assert_eq!(removal < model.position(|it| matches!(it, Step::Admit(_))).unwrap(), is_lost);
+        assert_eq!(model.position(|it| matches!(it, Step::SignKey { .. })).is_some(), is_lost);
+        assert_eq!((model.members().as_str(), model.state.unfinished()), ("a b d", &[][..]));
+    }
+}
+
+#[test]
+fn restore_that_is_killed_at_any_step_restores_once() {
+    let is_restore = |step: &Step| matches!(step, Step::Setup(SetupStep::Restore(_)));
+    for steps in 1.. {
+        let mut model = Model::empty();
+        let has_ended = model.run_for(Command::Restore(setup("a b c")), steps).is_some();
+        let was_restored = model.position(is_restore).is_some();
+        assert_eq!(model.run(Command::Restore(setup("a b c"))), None, "after {steps} steps");
+        assert_ne!(model.position(is_restore).is_some(), was_restored);
+        assert_eq!(model.position(|it| matches!(it, Step::Initialise(_))), None);
+        assert_eq!((model.members().as_str(), model.state.unfinished()), ("a b c", &[][..]));
+        if has_ended {
+            return assert!(steps > 10);
+        }
+    }
+}
+
+#[test]
+fn refused_commands_change_nothing() {
+    let cases = [
+        ("a b c", "", leave("d"), Reason::UnknownServer),
+        ("a b c", "", replace("a", "b"), Reason::ServerInUse),
+        ("a b c", "", Command::Add(locations("d d")), Reason::InvalidRequest),
+        ("a b c", "", Command::FinishRotation, Reason::NoRotation),
+        ("a", "", leave("a"), Reason::RemovalRefused),
+        ("a b c", "c", leave("c"), Reason::RemovalRefused),
+        ("a b c", "c", leave("b"), Reason::RemovalRefused),
+        ("a b c", "d", Command::Add(locations("d")), Reason::ServerUnavailable),
+        ("a b c", "c", Command::Upgrade { restart: true, raise: false }, Reason::ServerUnavailable),
+        ("a b c", "c", rotate(), Reason::ServerUnavailable),
+    ];
+    for (names, off, command, reason) in cases {
+        let mut model = Model::cluster(names);
+        off.split_terminator(' ').for_each(|name| model.switch_off(name));
+        model.state.obeys_former_kit = matches!(command, Command::RotateKit { .. });
+        let before = model.state.description().clone();
+        assert_eq!(model.run(command.clone()), Some(reason), "{command:?}");
+        assert_eq!(
+            (model.state.description(), model.members().as_str()),
+            (&before, names),
+            "{command:?}"
+        );
+        assert!(model.state.unfinished().is_empty(), "{command:?}");
+    }
+}
+
+#[test]
+fn rotation_commits_only_after_the_list_is_accepted_and_the_kit_is_saved() {
+    let obstacles: [fn(&Step) -> bool; 2] = [
+        |it| *it == Step::Rotation(RotationStep::ListAccess),
+        |it| *it == Step::Rotation(RotationStep::SaveKit),
+    ];
+    for failing in obstacles {
+        let mut model = Model { failing, ..Model::cluster("a b c") };
+        model.state.obeys_former_kit = true;
+        assert_eq!(model.run(rotate()), Some(Reason::StepFailed));
+        assert!(model.state.obeys_former_kit);
+        model.failing = |_| false;
+        assert_eq!(model.run(rotate()), None);
+        assert!(
+            !model.state.obeys_former_kit && model.position(|it| *it == Step::BackUp).is_some()
+        );
+    }
+}
+
+#[test]
+fn rotation_is_refused_while_a_server_is_yet_to_join() {
+    let mut model = Model { failing: |it| matches!(it, Step::Admit(_)), ..Model::cluster("a b c") };
+    assert_eq!(model.run(Command::Add(locations("d"))), Some(Reason::StepFailed));
+    model.state.obeys_former_kit = true;
+    assert_eq!((model.run(rotate()), model.steps.len()), (Some(Reason::JoinUnfinished), 0));
+}
+
+#[test]
+fn rebuilt_directory_finishes_a_restore_only_with_its_options() {
+    let mut model = Model { failing: |it| matches!(it, Step::Admit(_)), ..Model::empty() };
+    assert_eq!(
+        model.run(Command::Restore(Setup { pin: true, ..setup("a b c") })),
+        Some(Reason::StepFailed)
+    );
+    model.failing = |_| false;
+    let init =
+        |pin| Command::Init(Setup { pin, is_rebuilt: true, has_new_kit: false, ..setup("a b c") });
+    assert_eq!(model.run(init(false)), Some(Reason::InvalidRequest));
+    assert_eq!(model.run(init(true)), None);
+}
+
+#[test]
+fn replacement_that_is_given_up_leaves_no_record() {
+    let mut model = Model { failing: |it| matches!(it, Step::Admit(_)), ..Model::cluster("a b c") };
+    assert_eq!(model.run(replace("a", "d")), Some(Reason::StepFailed));
+    assert_eq!(model.run(Command::Leave { hsm: "d".to_owned(), force: true }), None);
+    assert_eq!((model.members().as_str(), model.state.unfinished()), ("a b c", &[][..]));
+}
+
+#[test]
+fn wrong_token_leaves_no_record() {
+    let mut model =
+        Model { failing: |it| matches!(it, Step::VerifyToken { .. }), ..Model::cluster("a b c") };
+    assert_eq!(model.run(replace("a", "d")), Some(Reason::StepFailed));
+    assert_eq!(model.steps.len(), 1);
+}
+
+#[test]
+fn suspect_cannot_veto_its_removal() {
+    let mut model = Model::cluster("a b c");
+    let lie = &mut model.report("c").status;
+    (lie.term, lie.leader) = (u64::MAX, "hsm-c".to_owned());
+    lie.members.retain(|it| it.name == "c");
+    assert_eq!(model.run(Command::Leave { hsm: "c".to_owned(), force: true }), None);
+    assert_eq!(model.members(), "a b");
+}
+
+#[test]
+fn server_that_only_a_record_names_proves_a_token() {
+    let mut model = Model::cluster("a b c");
+    let before = model.state.directory.clone();
+    model.failing = |it| matches!(it, Step::Admit(_));
+    assert_eq!(model.run(Command::Add(locations("d"))), Some(Reason::StepFailed));
+    model.state.directory = before;
+    model.failing = |_| false;
+    assert_eq!(model.run(Command::Add(locations("d"))), None);
+    assert!(matches!(
+        model.steps[..2],
+        [Step::EraseUnknown { force: false, .. }, Step::VerifyToken { confirms: true, .. }]
+    ));
+}
+
+#[test]
+fn lost_majority_keeps_an_earlier_commands_mark() {
+    let mut model = Model::cluster("a b c");
+    assert_eq!(model.run_for(Command::Leave { hsm: "c".to_owned(), force: true }, 2), None);
+    ["a", "b"].into_iter().for_each(|name| model.switch_off(name));
+    model.report("c").status.leader.clear();
+    assert_eq!(model.run(Command::Add(locations("d"))), Some(Reason::NoLeader));
+    assert_eq!(model.state.description().staying().len(), 2);
+}

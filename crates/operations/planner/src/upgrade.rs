@@ -1,0 +1,176 @@
+//! `upgrade`: restarts each server when all others are well; the leader last, so that it hands over once.
+
+use std::time::Duration;
+
+use strongroom_description::HsmDescription;
+use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::message::MemberRole;
+
+use crate::planner::{Need, Planner, Reword as _};
+use crate::refusal::refuse;
+use crate::{Condition, Step, Target, UpgradeStep};
+
+/// The time for the leader to hear its members.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(15);
+/// A member that the leader has not heard for this long is not counted on.
+const SILENCE_MS_MAX: u64 = 2_000;
+
+impl Planner<'_> {
+    pub(crate) fn upgrade(&self, restart: bool, raise: bool) -> Need {
+        if restart {
+            self.restart_all()?;
+        }
+        self.once(Step::Upgrade(UpgradeStep::SetLevel { raise }))?;
+        let mut gateways = self
+            .staying()
+            .filter_map(|hsm| self.state.server_of(hsm))
+            .flat_map(|it| &it.info.gateways);
+        if raise && gateways.any(|it| !it.has_key) {
+            let cure = format!(
+                "`strongroom renew{}` gives them keys, which nobody can lock out",
+                self.option()
+            );
+            self.report("gateways", format_args!("the gateways still log in by password: {cure}"))?;
+        }
+        Ok(())
+    }
+
+    fn restart_all(&self) -> Need {
+        self.check_all_are_members()?;
+        let mut hsms: Vec<_> = self.staying().collect();
+        let leader = self.initial().leader().map(|it| &it.status.leader);
+        hsms.sort_by_key(|hsm| Some(&hsm.hsm_id) == leader);
+        if !self.history.has_done(|step| *step == Step::AwaitGateways) {
+            self.stage("before its first restart", self.prepare_first_restart(&hsms))?;
+        }
+        for (restarts, target) in Target::all(hsms.iter().copied()).into_iter().enumerate() {
+            let id = target.hsm_id.clone();
+            let restart = Step::Upgrade(UpgradeStep::Restart(target.clone()));
+            if !self.history.has_tried(|step| *step == restart) {
+                self.stage(
+                    &format!("before restarting {id}"),
+                    self.prepare_restart(&id, restarts),
+                )?;
+            }
+            let was = hsms
+                .get(restarts)
+                .and_then(|hsm| self.initial().status(hsm))
+                .map(|it| it.release().to_owned());
+            let confirmation =
+                Step::Upgrade(UpgradeStep::ConfirmRestart { target, was: was.unwrap_or_default() });
+            let restart = || {
+                self.once(restart)?;
+                if !self.history.has_tried(|step| *step == confirmation) {
+                    self.await_ready(&hsms)?;
+                }
+                self.once(confirmation).map(drop)
+            };
+            self.stage(&format!("at the restart of {id}"), restart())?;
+        }
+        Ok(())
+    }
+
+    /// A restart beside a server that is down could cost the majority.
+    fn check_all_are_members(&self) -> Need {
+        let (initial, option) = (self.initial(), self.option());
+        let failures = initial.failure_lines(self.staying());
+        if !failures.is_empty() {
+            refuse!(
+                ServerUnavailable,
+                "no server was restarted, because all must respond first. `strongroom status{option}` names the cure{failures}"
+            );
+        }
+        if let Some(hsm) = self
+            .staying()
+            .find(|hsm| initial.status(hsm).is_some_and(|it| it.state() == HsmState::Waiting))
+        {
+            refuse!(
+                JoinUnfinished,
+                "no server was restarted, because {} is yet to join. `strongroom status{option}` names the cure",
+                hsm.name()
+            );
+        }
+        Ok(())
+    }
+
+    fn prepare_first_restart(&self, hsms: &[&HsmDescription]) -> Need {
+        self.once(Step::Upgrade(UpgradeStep::Lock { restarts: 0 }))?;
+        self.await_ready(hsms)?;
+        self.once(Step::AwaitGateways).map(drop)
+    }
+
+    /// It asks the leader, because the directory may lack a member or list it as leaving, and a member that answers this
+    /// command may be out of the leader's reach.
+    fn prepare_restart(&self, hsm_id: &str, restarts: usize) -> Need {
+        self.once(Step::Upgrade(UpgradeStep::Lock { restarts }))?;
+        let missing = missing_for_majority(&self.leader()?.status, hsm_id);
+        if missing.is_empty() {
+            return Ok(());
+        }
+        self.wait(Condition::Dispensable, CONTACT_TIMEOUT)?;
+        let ids: Vec<_> = missing.iter().map(|member| member.hsm_id.as_str()).collect();
+        refuse!(
+            NotReady,
+            "that would cost the majority, because the leader gets no vote from {}. `strongroom status{}` names the cure",
+            ids.join(", "),
+            self.option()
+        )
+    }
+
+    /// Says how far the upgrade has come, and adds its server to each HSM's id.
+    fn stage(&self, when: &str, need: Need) -> Need {
+        need.reword(|problem| {
+            let message = format!("the upgrade has stopped {when}: {problem}");
+            // Only the first: later ones may be part of a command.
+            self.description().hsms.iter().fold(message, |message, hsm| {
+                message.replacen(
+                    &hsm.hsm_id,
+                    &format!("{} (server {})", hsm.hsm_id, hsm.whereabouts()),
+                    1,
+                )
+            })
+        })
+    }
+}
+
+/// The other members that do not vote now, if those that do are no majority. One or two members never are.
+pub fn missing_for_majority<'a>(leader: &'a StatusReply, restarted: &str) -> Vec<&'a MemberStatus> {
+    let is_voter = |member: &MemberStatus| member.role() != MemberRole::Learner;
+    let is_heard = |member: &MemberStatus| {
+        member.hsm_id == leader.hsm_id
+            || member.last_contact_ms.is_some_and(|ms| ms <= SILENCE_MS_MAX)
+    };
+    let others = leader.members.iter().filter(|member| member.hsm_id != restarted);
+    let (voting, missing): (Vec<_>, Vec<_>) =
+        others.partition(|member| is_voter(member) && is_heard(member));
+    let voters = leader.members.iter().filter(|member| is_voter(member)).count();
+    if leader.members.len() < 3 || voting.len() * 2 > voters { Vec::new() } else { missing }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One letter for each member: the leader, a voter, a silent voter, a learner.
+    fn missing(members: &str, restarted: &str) -> Vec<String> {
+        let member = |(at, letter): (usize, char)| MemberStatus {
+            hsm_id: at.to_string(),
+            role: if letter == 'l' { MemberRole::Learner } else { MemberRole::Voter }.into(),
+            last_contact_ms: (letter != 'L').then_some(if letter == 's' { 60_000 } else { 50 }),
+            ..MemberStatus::default()
+        };
+        let members = members.chars().enumerate().map(member).collect();
+        let leader = StatusReply { hsm_id: "0".to_owned(), members, ..StatusReply::default() };
+        missing_for_majority(&leader, restarted).iter().map(|it| it.hsm_id.clone()).collect()
+    }
+
+    #[test]
+    fn restart_needs_a_majority_of_the_other_voters() {
+        for (members, restarted) in [("Lvv", "0"), ("Lvs", "2"), ("Lvvvs", "1"), ("Lv", "1")] {
+            assert!(missing(members, restarted).is_empty(), "{members}");
+        }
+        assert_eq!(missing("Lvs", "1"), ["2"]);
+        assert_eq!(missing("Lvl", "0"), ["2"]);
+        assert_eq!(missing("Lvvs", "1"), ["3"]);
+    }
+}
