@@ -28,6 +28,17 @@ pub(super) enum Task {
     FinishRotation,
 }
 
+impl Task {
+    /// The servers that it adds.
+    pub(super) fn joining(&self) -> &[String] {
+        match self {
+            Self::Init(names) | Self::Add(names) => names,
+            Self::Replace { new, .. } => std::slice::from_ref(new),
+            _ => &[],
+        }
+    }
+}
+
 /// How a command has ended.
 #[derive(Debug)]
 pub(super) enum Exit {

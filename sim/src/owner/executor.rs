@@ -150,6 +150,9 @@ impl SimulatedExecutor {
             Step::Rotation(step) => session.run_rotation_step(step)?,
             Step::Upgrade(UpgradeStep::Restart(target)) => session.restart(target)?,
             Step::Upgrade(UpgradeStep::SetLevel { raise: true }) => session.raise_level()?,
+            Step::Report { .. } if step.to_string().contains("has kept its key") => {
+                site.lock().has_reported_kept_key = true
+            }
             // The others print, ask or check, or write files that no other step reads.
             _ => {}
         }

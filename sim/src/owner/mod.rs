@@ -50,7 +50,14 @@ const MACHINES_MAX: MachineId = FIRST_CLIENT - 30;
 pub(crate) async fn run(world: &Arc<World>, tasks: u8, pool: &KeyPool) {
     let mut rng = world.rng(0x0900);
     let site = Site::new(world, if rng.chance(300) { LEVEL - 1 } else { LEVEL });
-    let mut operator = Operator { site, rng, pool: pool.of(users::KEY_USER), names: 0 };
+    let mut operator = Operator {
+        site,
+        rng,
+        pool: pool.of(users::KEY_USER),
+        names: 0,
+        given_up: Vec::new(),
+        has_lost_directory: false,
+    };
     lockstep::run("operator", move || operator.work(tasks)).await;
 }
 
@@ -60,6 +67,10 @@ struct Operator {
     pool: KeyPool,
     /// The number of servers that have had a name.
     names: u32,
+    /// The new servers that were removed during this task. Its record ends with the last one.
+    given_up: Vec<String>,
+    /// During this task.
+    has_lost_directory: bool,
 }
 
 fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<Option<T>> {
@@ -73,6 +84,12 @@ impl Operator {
         if !self.carry_out(&init) {
             return;
         }
+        // Below level 4, an `init` that has lost its directory can't tell a missing user from a deleted one.
+        if self.has_lost_directory
+            && self.site.read(|state| state.level()) < Some(RECORDS_OWNER_COMMANDS)
+        {
+            users::create_key_user(&self.site).unwrap_or_else(|error| self.problem(error));
+        }
         for number in 0..tasks {
             if self.site.lock().last_machine > MACHINES_MAX {
                 break;
@@ -83,7 +100,7 @@ impl Operator {
                 world.trace.now_ms() + 150,
             );
             let program = spawn(move || program.work(until_ms));
-            self.give_up_abandoned_servers();
+            self.give_up_abandoned_servers(&[]);
             let task = self.choose_task();
             let has_succeeded = match task {
                 Task::RotateKit(kit) => self.rotate_kit(kit),
@@ -115,12 +132,13 @@ impl Operator {
     }
 
     /// A directory may still wait for a server that another one has added and removed. This is the cure that it names.
-    fn give_up_abandoned_servers(&self) {
+    fn give_up_abandoned_servers(&self, wanted: &[String]) {
         let (members, directories) = (self.site.members(), self.site.lock().directories.clone());
         for (directory, found) in directories.iter().enumerate() {
             for hsm in found.description.iter().flat_map(|it| &it.hsms) {
                 if hsm.server.as_ref().is_some_and(|it| !it.has_joined)
                     && !members.contains_key(&hsm.name())
+                    && !wanted.contains(&hsm.name())
                 {
                     commands::run(
                         &self.site,
@@ -141,6 +159,7 @@ impl Operator {
         for (name, hsm_id) in members.unwrap_or_default() {
             let is_lost = self.site.server(&name).claim.is_none_or(|it| it.hsm_id() != hsm_id);
             if is_lost && !self.site.lock().has_had_keys.contains(&hsm_id) {
+                self.given_up.push(name);
                 self.repeat(&Task::Leave { hsm_id, force: true });
             }
         }
@@ -201,6 +220,8 @@ impl Operator {
     fn carry_out(&mut self, task: &Task) -> bool {
         let (before, generation) =
             (self.site.members(), self.site.read(|state| state.generation()));
+        (self.given_up, self.has_lost_directory) = (Vec::new(), false);
+        self.site.lock().has_reported_kept_key = false;
         self.run_with_faults(task);
         self.check_is_recorded(task, &before);
         let Some(mut directory) = self.repeat(task) else { return false };
@@ -212,8 +233,13 @@ impl Operator {
         }
         if matches!(task, Task::Leave { force: true, .. } | Task::Replace { force: true, .. })
             && self.site.read(|state| state.generation()) == generation
+            && !self.is_kept_key_reported()
         {
             self.problem("a forced removal has kept the cluster's key");
+        }
+        if matches!(task, Task::Leave { .. }) {
+            // It only reports a server that is yet to join.
+            self.give_up_abandoned_servers(&[]);
         }
         if matches!(task, Task::Upgrade | Task::Init(_)) {
             // These leave the directory's other files alone if nothing is wrong.
@@ -223,6 +249,12 @@ impl Operator {
         self.check_nothing_is_left(directory)
     }
 
+    /// Below level 4, a simultaneous command can't know of `--force`. The owner must then be told.
+    fn is_kept_key_reported(&self) -> bool {
+        self.site.read(|state| state.level()) < Some(RECORDS_OWNER_COMMANDS)
+            && self.site.lock().has_reported_kept_key
+    }
+
     /// A change of the members that is half done is named by `status`.
     fn check_is_recorded(&self, task: &Task, before: &BTreeMap<String, String>) {
         let now = self.site.members();
@@ -230,7 +262,9 @@ impl Operator {
         let is_unnamed = self.site.read(|state| {
             state.level() >= RECORDS_OWNER_COMMANDS && ownership(state).unfinished.is_empty()
         });
-        if is_half_done && is_unnamed == Some(true) {
+        let is_given_up =
+            !self.given_up.is_empty() && task.joining().iter().all(|it| self.given_up.contains(it));
+        if is_half_done && is_unnamed == Some(true) && !is_given_up {
             self.problem(format_args!(
                 "{task:?} is half done, and the cluster has no record of it"
             ));
@@ -296,6 +330,7 @@ impl Operator {
         if self.rng.chance(300) {
             self.site.world.trace.note(format_args!("directory {directory} is lost"));
             self.site.lock().directories[directory] = Default::default();
+            self.has_lost_directory = true;
         }
     }
 
@@ -339,12 +374,27 @@ impl Operator {
                     task = Task::Leave { hsm_id: old_id.clone(), force: *force }
                 }
                 // Nor that a server which was off during its removal may be erased.
-                (Reason::StepFailed, Task::Add(names))
+                (Reason::StepFailed, Task::Add(_) | Task::Replace { .. })
                     if level < Some(RECORDS_OWNER_COMMANDS)
-                        && !self.site.members().contains_key(&names[0]) =>
+                        && refusal.message.ends_with("has keys")
+                        && !self.site.members().contains_key(&task.joining()[0]) =>
                 {
-                    self.site.wipe(&names[0])
+                    self.site.wipe(&task.joining()[0])
                 }
+                // The directory was lost before most servers were claimed, so the owner begins again.
+                (Reason::NoLeader, Task::Init(names))
+                    if self.has_lost_directory
+                        && names
+                            .iter()
+                            .filter(|it| self.site.server(it).claim.is_some())
+                            .count()
+                            * 2
+                            <= names.len() =>
+                {
+                    names.iter().for_each(|it| self.site.wipe(it));
+                    self.site.lock().saved_kit = None;
+                }
+                (Reason::JoinUnfinished, _) => self.give_up_abandoned_servers(task.joining()),
                 (Reason::StepFailed, _) if level < Some(LEVEL) => {
                     drop(commands::run(&self.site, directory, &self.upgrade(), NEVER_KILLED))
                 }
@@ -365,11 +415,10 @@ fn has_outcome(
     before: &BTreeMap<String, String>,
     now: &BTreeMap<String, String>,
 ) -> bool {
-    let (joining, leaving) = match task {
-        Task::Init(names) | Task::Add(names) => (&names[..], None),
-        Task::Replace { old_id, new, .. } => (std::slice::from_ref(new), Some(old_id)),
-        Task::Leave { hsm_id, .. } => (&[][..], Some(hsm_id)),
-        _ => (&[][..], None),
+    let joining = task.joining();
+    let leaving = match task {
+        Task::Replace { old_id: hsm_id, .. } | Task::Leave { hsm_id, .. } => Some(hsm_id),
+        _ => None,
     };
     let stays = |(name, hsm_id): (&String, &String)| {
         (now.get(name) == Some(hsm_id)) != (Some(hsm_id) == leaving)

@@ -101,6 +101,8 @@ pub(super) struct SiteState {
     pub directories: [OwnerDirectory; 2],
     /// The newest kit that is in its file.
     pub saved_kit: Option<Kit>,
+    /// Whether a command has said that a forced removal has brought no new key.
+    pub has_reported_kept_key: bool,
     /// The log level that the program on the servers knows.
     pub installed_level: u32,
     /// What `kit rotate` has printed last.

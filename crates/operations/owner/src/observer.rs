@@ -31,6 +31,8 @@ pub(crate) struct Observer {
     new_hsm_ids: BTreeMap<String, String>,
     /// Each with the time until which it stands.
     slow_failures: Vec<(ObservedServer, Instant)>,
+    /// The servers that were asked again during a wait.
+    asked_again: Vec<ServerLocation>,
 }
 
 /// The directory as the planner sees it. `unstored` stands for a description that it does not have yet.
@@ -79,6 +81,15 @@ impl Observer {
             servers.push(server);
         }
         Ok(Observation { directory, servers, now: calendar::now(), ..Observation::default() })
+    }
+
+    /// For a wait, which may be shorter than the memory: one time-out must not make a server count as lost.
+    pub(crate) fn forget_single_failures(&mut self) {
+        let is_first = |(server, _): &mut (ObservedServer, Instant)| {
+            !self.asked_again.contains(&server.location)
+        };
+        let forgotten: Vec<_> = self.slow_failures.extract_if(.., is_first).collect();
+        self.asked_again.extend(forgotten.into_iter().map(|(server, _)| server.location));
     }
 
     /// Has the next observation ask all servers again.

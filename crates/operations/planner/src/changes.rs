@@ -242,7 +242,12 @@ impl Planner<'_> {
         }
         // The record of this command has taken the server out of the earlier one.
         self.clear_records(|record| {
-            self.initial().unfinished().iter().any(|it| it.text == record.text && is_named(it))
+            (is_named(record) || record.joining.is_empty())
+                && self
+                    .initial()
+                    .unfinished()
+                    .iter()
+                    .any(|it| it.text == record.text && is_named(it))
         })
     }
 }

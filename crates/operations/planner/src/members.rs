@@ -8,6 +8,7 @@ use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::{ClusterPhase, MemberRole};
 
+use crate::membership::{RefreshOutcome, refresh};
 use crate::planner::{EFFECT_TIMEOUT, ELECTION_TIMEOUT, LEADER_TIMEOUT, Need, Planner};
 use crate::refusal::refuse;
 use crate::{Condition, Decision, FailureKind, Step, Target, is_member, mismatches};
@@ -256,6 +257,14 @@ impl Planner<'_> {
                 server.has_joined = true;
                 hsm.zone.clone_from(&member.zone);
             }
+        }
+        // The servers may not have agreed on the members when the command began.
+        if let Ok((agreed, RefreshOutcome::Confirmed)) = refresh(self.state) {
+            description.retain_hsms(|hsm| {
+                !has_joined(hsm)
+                    || agreed.hsm(&hsm.hsm_id).is_ok()
+                    || leader.members.iter().any(|it| it.hsm_id == hsm.hsm_id)
+            });
         }
         self.save(description)?;
         self.sign_key()?;

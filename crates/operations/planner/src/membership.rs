@@ -8,6 +8,7 @@ use strongroom_description::{
     ClusterDescription, GatewayKind, HsmDescription, ServerDescription, ServerLocation,
 };
 use strongroom_wire::admin::{MemberStatus, StatusReply};
+use strongroom_wire::message::ClusterPhase;
 use strongroom_wire::refusal::RefusalKind;
 
 use crate::members::has_joined;
@@ -57,9 +58,9 @@ pub fn refresh_from(
     locations: &[ServerLocation],
 ) -> Option<ClusterDescription> {
     let mut description = state.description().clone();
-    let members =
-        majority_members(&own_statuses(state, &mut description, locations), locations.len())?;
-    adopt_members(&mut description, members, locations);
+    let statuses = own_statuses(state, &mut description, locations);
+    adopt_members(&mut description, majority_members(&statuses, locations.len())?, locations);
+    adopt_distrust(&mut description, &statuses);
     Some(description)
 }
 
@@ -91,6 +92,7 @@ pub fn rebuild(
         )));
     };
     adopt_members(&mut description, members, locations);
+    adopt_distrust(&mut description, &statuses);
     Ok(description)
 }
 
@@ -151,6 +153,8 @@ fn own_statuses<'a>(
     locations: &[ServerLocation],
 ) -> Vec<&'a StatusReply> {
     let mut statuses = member_statuses(state, locations);
+    // A first HSM lists itself before its cluster has an owner. It would pass for joined, and never get one.
+    statuses.retain(|status| status.phase() != ClusterPhase::Uninitialized);
     let own = statuses.iter().filter(|status| description.hsm(&status.hsm_id).is_ok());
     // One that is still joining reports 0.
     description.lineage_id = description.lineage_id.or(own.map(|it| it.lineage_id()).max());
@@ -224,6 +228,17 @@ fn adopt_members(
                 hsm.leaving.get_or_insert_default();
             }
         }
+    }
+}
+
+/// A removal that began with `--force` must end with a new key, whichever command finishes it.
+fn adopt_distrust(description: &mut ClusterDescription, statuses: &[&StatusReply]) {
+    let records = statuses.iter().flat_map(|it| &it.ownership).flat_map(|it| &it.unfinished);
+    for server in records.filter(|it| it.distrusted).flat_map(|it| &it.leaving) {
+        let named = description.hsms.iter_mut().filter(|hsm| hsm.hsm_id == server.hsm_id);
+        named
+            .flat_map(|hsm| &mut hsm.leaving)
+            .for_each(|it| (it.force, it.distrusted) = (true, true));
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use strongroom_cluster::{RemainingMember, RemovalObstacle, check_remaining};
 use strongroom_description::HsmDescription;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::MemberRole;
 
 use crate::planner::{Need, Planner};
@@ -68,9 +69,46 @@ impl<'a> Planner<'a> {
         }
         self.once(removal)?;
         self.once(Step::EraseRemoved(target))?;
+        self.report_kept_key(hsm)?;
         let mut description = self.description().clone();
         description.retain_hsms(|other| other.hsm_id != hsm.hsm_id);
         self.save(description)
+    }
+
+    /// Another directory may have finished the removals that this one began.
+    pub(crate) fn forget_removed(&self) -> Need {
+        let Some(leader) = self.state.leader() else { return Ok(()) };
+        let is_listed =
+            |hsm: &HsmDescription| leader.status.members.iter().any(|it| it.hsm_id == hsm.hsm_id);
+        let mut marked = self.description().hsms.iter().filter(|hsm| hsm.leaving.is_some());
+        if marked.any(is_listed) { Ok(()) } else { self.remove_marked() }
+    }
+
+    /// Below level 4, a command in another directory knows nothing of `--force`, and may finish the removal first.
+    fn report_kept_key(&self, hsm: &HsmDescription) -> Need {
+        let (Some(before), Some(now)) = (self.initial().leader(), self.state.leader()) else {
+            return Ok(());
+        };
+        let had_keys = |status: &StatusReply| {
+            status.members.iter().any(|it| it.hsm_id == hsm.hsm_id && !it.witness)
+        };
+        let has_same_key = now.status.generation == before.status.generation
+            && now.status.problems_of(ProblemKind::ClusterKeyUnsigned).next().is_none();
+        if hsm.leaving.as_ref().is_some_and(|it| it.distrusted)
+            && had_keys(&before.status)
+            && !had_keys(&now.status)
+            && has_same_key
+        {
+            self.report(
+                "kept key",
+                format_args!(
+                    "! Another command has removed {} without --force, so the cluster has kept its key. `strongroom kit rotate{}` replaces it",
+                    hsm.name(),
+                    self.option()
+                ),
+            )?;
+        }
+        Ok(())
     }
 
     /// Takes one whose removal has begun, or else one that is down, since that helps the majority.

@@ -67,6 +67,7 @@ impl Planner<'_> {
 
     /// Each server needs a certificate from the new kit, and its gateways a new password.
     fn prepare_commit(&self, is_saved: bool) -> Need {
+        self.forget_removed()?;
         if let Some(hsm) = self.staying().find(|hsm| !has_joined(hsm)) {
             refuse!(
                 JoinUnfinished,

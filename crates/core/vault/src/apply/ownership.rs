@@ -162,6 +162,7 @@ mod tests {
     fn vault_at(level: u32) -> TestVault {
         let mut vault = TestVault::cluster(2);
         vault.state.set_level(level);
+        vault.records = vault.state.records().collect();
         vault
     }
 

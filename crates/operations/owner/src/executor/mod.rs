@@ -286,6 +286,7 @@ impl Executor for CommandExecutor<'_> {
 
     fn pause(&mut self) -> Duration {
         std::thread::sleep(POLL_INTERVAL);
+        self.observer.forget_single_failures();
         self.started.elapsed()
     }
 }
