@@ -180,6 +180,26 @@ groups:
           cure: 'Read the HSM''s log, and check the machine''s memory.'
           runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#hsm-restarting'
 
+      - alert: StrongroomSealFailing
+        expr: strongroom_server_task_failing{task="seal"} == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The seal of {{ $labels.instance }} no longer opens, so its HSM would not start again.'
+          cure: 'Do not restart it. Run `strongroom status`, which names the cause and the command.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#seal-failing'
+
+      - alert: StrongroomBackupFailing
+        expr: strongroom_server_task_failing{task="backup"} == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} cannot store or read backups.'
+          cure: 'Run `strongroom status`, which names the request that fails, and the missing right or setting.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#backup-failing'
+
       - alert: StrongroomServerTaskFailing
         expr: strongroom_server_task_failing == 1
         for: 15m

@@ -41,6 +41,9 @@ if [ -d /run/systemd/system ]; then
     for unit in strongroom-control strongroom-host strongroom-kmip strongroom-kms strongroom; do
         systemctl try-restart $unit.service
     done
+    if [ -f /var/lib/strongroom-server/claim.json ] && ! systemctl --quiet is-enabled strongroom-server.service; then
+        echo "strongroom: this machine has a cluster's server, but its service is disabled. To start it, run: strongroom server setup"
+    fi
 fi
 
 %preun

@@ -116,6 +116,11 @@ podSecurityContext:
 serviceAccount:
   annotations: {}
 
+# A ConfigMap whose key ca.crt has the CAs of S3 and of a KMS seal, in place of the image's.
+caConfigMap: ""
+# More volumes, and their mounts in the server's container.
+volumes: []
+volumeMounts: []
 # More variables, in the form of a container's `env`.
 env: []
 podAnnotations: {}

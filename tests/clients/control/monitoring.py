@@ -66,6 +66,8 @@ CASES = [
     ({"strongroom_server_claimed": "0+0"}, "ServerUnclaimed", MINUTES),
     ({"strongroom_server_hsm_restarts_total": "9+1"}, "HsmRestarting", MINUTES),
     ({"strongroom_server_task_failing": "1+0"}, "ServerTaskFailing", MINUTES),
+    ({'strongroom_server_task_failing{task="seal"}': "1+0"}, "SealFailing", 6),
+    ({'strongroom_server_task_failing{task="backup"}': "1+0"}, "BackupFailing", 6),
     ({"strongroom_server_backup_exposure_seconds": "3601+0"}, "ChangesNotBackedUp", MINUTES),
     ({"strongroom_server_backups_missing": "1+0"}, "BackupsMissing", MINUTES),
     ({"strongroom_server_backups_on_own_disk": "1+0"}, "BackupsOnOwnDisk", MINUTES),

@@ -187,8 +187,9 @@ class Server:
         except OSError:
             return None, ""
 
-    def metric(self, name):
+    def metric(self, name, task=None):
         samples = [line for line in self.get("/metrics")[1].splitlines() if line.split("{")[0].split()[0] == name]
+        samples = [line for line in samples if not task or f'task="{task}"' in line]
         return sum(float(sample.split()[-1]) for sample in samples) if samples else None
 
 

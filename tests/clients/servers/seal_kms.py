@@ -83,6 +83,23 @@ with case("role_leaves_nothing_on_the_disk"):
     refused("NotFoundException", *check, "kms:alias/typo,region=eu-west-1", env=POD)
     refused("in plaintext", *check, f"{moto_seal},endpoint=http://kms.invalid", env=POD)
 
+with case("key_behind_an_alias_is_named_and_its_deletion_is_noticed"):
+    client = boto3.client("kms", "sr-central-1", endpoint_url=f"https://{provider}:8552", verify="provider/kms-ca.crt", **new_access_key("provider"))
+    old, new = (client.create_key()["KeyMetadata"]["Arn"] for _ in range(2))
+    client.create_alias(AliasName="alias/seal", TargetKeyId=old)
+    by_alias = f"kms:alias/seal,region=sr-central-1,{provider_seal.split(',', 1)[1]}"
+    alone = Server("--seal", by_alias, "--seal-check-every", "1s")
+    strongroom("init", alone, "--dir", "alone", *INIT)
+    client.update_alias(AliasName="alias/seal", TargetKeyId=new)
+    client.schedule_key_deletion(KeyId=old)
+    wait_for("the probe fails", lambda: problems("alone", "seal-failing"))
+    assert status("alone")["hsms"][0]["seal-needs"] == old
+    strongroom("server", "reseal", "--now", "--dir", alone.dir, "--listen", alone, "--seal", by_alias)
+    assert status("alone")["hsms"][0]["seal-needs"] == new
+    strongroom("upgrade", "--dir", "alone")
+    alone.lose()
+    provider_seal, access_key_id = seal_of_cluster("provider", provider)
+
 with case("own_gateway_is_refused"):
     own_seal, _ = seal_of_cluster("prod", second)
     before = sealed_files()

@@ -20,13 +20,17 @@ from cases import case, finish  # noqa: E402
 
 
 class Tpm:
-    """swtpm behind a pseudo-terminal, which is a character device too. `bus` has all bytes that have passed."""
+    """swtpm behind a pseudo-terminal, which is a character device too. `bus` has all bytes that have passed.
+
+    Each of `faults` is a command, and the code that it gets in place of the TPM's response.
+    """
 
     def __init__(self, state):
-        self.state, self.bus, self.process = state, b"", None
+        self.state, self.bus, self.process, self.faults = state, b"", None, []
         self.terminal, device = pty.openpty()
         tty.setraw(device)
-        self.seal = f"tpm:device={os.ttyname(device)}"
+        self.device = os.ttyname(device)
+        self.seal = f"tpm:device={self.device}"
         self.cut_power()
         atexit.register(lambda: self.process.kill())
         threading.Thread(target=self.relay, daemon=True).start()
@@ -46,6 +50,9 @@ class Tpm:
         commands = open(self.terminal, "rb")
         while header := commands.read(6):
             command = header + commands.read(int.from_bytes(header[2:], "big") - 6)
+            if self.faults and command[6:10] == self.faults[0][0].to_bytes(4, "big"):
+                os.write(self.terminal, bytes.fromhex("80010000000a") + self.faults.pop(0)[1].to_bytes(4, "big"))
+                continue
             with socket.socket(socket.AF_UNIX) as connection:
                 connection.connect(f"{self.state}/socket")
                 connection.sendall(command)
@@ -155,6 +162,28 @@ with case("pcr_binding_holds_and_is_dropped_only_on_request"):
     refused("--weaken", *reseal(first, tpm.seal))
     strongroom(*reseal(first, tpm.seal, "--weaken"))
     serves(first, "tpm")
+
+with case("changed_pcr_and_cleared_tpm_are_noticed_and_cured_without_a_restart"):
+    restart(first, f"{tpm.seal},pcrs=7", "--seal-check-every", "1s")
+    serves(first, "tpm")
+    assert "pcrs=7" in strongroom("status", "--dir", "prod")
+    for fault, words in (lambda: tpm.extend("3"), messages.PCR_CHANGED), (lambda: tpm.tools("flock " + tpm.device + " tpm2_clear -c p").check_returncode(), messages.OTHER_TPM):
+        fault()
+        wait_for(words, lambda it=words: any(it in problem for problem in problems("prod", "seal-failing")))
+        strongroom("server", "reseal", "--now", "--dir", first.dir, "--listen", first, "--seal", f"{tpm.seal},pcrs=7")
+        wait_for("it opens", lambda: not problems("prod", "seal-failing"))
+    strongroom(*reseal(first, tpm.seal, "--weaken"))
+    restart(first, tpm.seal)
+    serves(first, "tpm")
+
+with case("rare_responses_are_retried_or_explained"):
+    # TPM_RC_PCR_CHANGED to an unseal; TPM_RC_CURVE and the kernel's refusal to a CreatePrimary.
+    tpm.faults = [(0x15E, 0x128)] * 3
+    strongroom(*check(f"{tpm.seal},pcrs=7"))
+    assert not tpm.faults
+    for code, words in (0x2E6, "no P-256"), (0xB0143, "the kernel refused"):
+        tpm.faults = [(0x131, code)]
+        refused(words, *check(tpm.seal))
 
 with case("another_tpm_opens_nothing_and_replace_is_the_cure"):
     before, tpm.state = sealed(first), "new-tpm"

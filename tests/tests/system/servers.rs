@@ -59,6 +59,18 @@ fn rotation_ends_or_names_each_way_in_of_a_leaver() {
 }
 
 #[test]
+fn broken_dependencies_are_noticed_and_their_cures_work() {
+    run("dependencies");
+}
+
+#[test]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
+fn bucket_policies_and_hangs_are_noticed_on_minio() {
+    let programs = conda("minio", &["minio-server", "minio-client"]).join("bin");
+    run_with("bucket_policies", |script| script.env("MINIO", programs));
+}
+
+#[test]
 fn dry_runs_change_nothing_and_any_directory_finishes_a_command() {
     run("plans");
 }

@@ -11,10 +11,13 @@ use ureq::config::ConfigBuilder;
 use ureq::http::Uri;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::typestate::AgentScope;
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{ConnectProxyConnector, Connector as _, TcpConnector};
 
 use crate::Environment;
 use crate::profile::AwsProfile;
 use crate::proxy::ProxyRules;
+use crate::trusted_certificates::TlsConnector;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A system's whole bundle fits.
@@ -24,6 +27,8 @@ const BUNDLE_CERTIFICATES_MAX: usize = 1000;
 #[derive(Clone)]
 pub struct HttpSettings {
     roots: RootCerts,
+    /// Set together with other roots than the machine's.
+    tls: Option<TlsConnector>,
     proxies: ProxyRules,
 }
 
@@ -33,7 +38,7 @@ impl HttpSettings {
     /// # Errors
     /// If a proxy's variable is invalid.
     pub fn new(env: Environment<'_>) -> io::Result<Self> {
-        Ok(Self { roots: RootCerts::PlatformVerifier, proxies: ProxyRules::read(env)? })
+        Ok(Self { roots: RootCerts::PlatformVerifier, tls: None, proxies: ProxyRules::read(env)? })
     }
 
     /// The same for AWS's APIs: `AWS_CA_BUNDLE` or the profile's `ca_bundle` replaces the machine's CAs.
@@ -57,11 +62,16 @@ impl HttpSettings {
     /// Verifies servers under these certificates (DER), in place of the system's.
     pub fn trust_only(&mut self, certificates: &[Vec<u8>]) {
         self.roots = certificates.iter().map(|der| Certificate::from_der(der).to_owned()).into();
+        self.tls = TlsConnector::trusting(certificates);
     }
 
     /// An agent for requests to the server of `url`. `timeout` limits a whole request.
     pub fn agent(&self, url: &Uri, timeout: Duration) -> Agent {
-        self.without_proxy(timeout).proxy(self.proxies.for_url(url)).build().into()
+        let config = self.without_proxy(timeout).proxy(self.proxies.for_url(url)).build();
+        let Some(tls) = self.tls.clone() else { return config.into() };
+        let connector =
+            ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(tls);
+        Agent::with_parts(config, connector, DefaultResolver::default())
     }
 
     /// The settings of an agent that connects directly.

@@ -24,6 +24,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: u64 = 64 * 1024;
 const MESSAGE_CHARS_MAX: usize = 500;
 
+#[derive(serde::Deserialize)]
+struct UsedKey {
+    #[serde(rename = "KeyId")]
+    arn: String,
+}
+
 /// A client with the credentials of this moment.
 pub struct KmsClient {
     agent: Agent,
@@ -91,14 +97,14 @@ impl KmsClient {
     /// The service's refusal, or why it was not reached.
     pub fn encrypt(&self, key_id: &str, plaintext: &[u8], cluster_id: &str) -> io::Result<Vec<u8>> {
         let input = json!({ "KeyId": key_id, "Plaintext": STANDARD.encode(plaintext) });
-        Ok(self.call("Encrypt", input, cluster_id, "CiphertextBlob")?.to_vec())
+        Ok(self.call("Encrypt", input, cluster_id, "CiphertextBlob")?.0.to_vec())
     }
 
-    /// Decrypts it. The ciphertext names its KMS key, so an alias may have moved since.
+    /// Decrypts it. The ciphertext names its KMS key, so an alias may have moved since. Also returns that key's ARN.
     ///
     /// # Errors
     /// As [`KmsClient::encrypt`].
-    pub fn decrypt(&self, ciphertext: &[u8]) -> io::Result<Zeroizing<Vec<u8>>> {
+    pub fn decrypt(&self, ciphertext: &[u8]) -> io::Result<(Zeroizing<Vec<u8>>, String)> {
         self.call(
             "Decrypt",
             json!({ "CiphertextBlob": STANDARD.encode(ciphertext) }),
@@ -113,7 +119,7 @@ impl KmsClient {
         mut input: Value,
         cluster_id: &str,
         member: &str,
-    ) -> io::Result<Zeroizing<Vec<u8>>> {
+    ) -> io::Result<(Zeroizing<Vec<u8>>, String)> {
         input["EncryptionContext"] = json!({ "strongroom": "seal" });
         let body = Zeroizing::new(serde_json::to_vec(&input)?);
         let mut request = Request::post(&self.endpoint)
@@ -129,15 +135,20 @@ impl KmsClient {
             self.agent.run(Request::from_parts(head, &body[..])).map_err(unreachable)?.into_parts();
         let body =
             body.into_with_config().limit(RESPONSE_BYTES_MAX).read_to_vec().map_err(unreachable)?;
-        parse_response(head.status.as_u16(), &Zeroizing::new(body), member).map_err(|problem| {
-            let error =
-                io::Error::other(format!("{operation} at {} failed: {problem}", self.endpoint));
-            if problem.contains("AccessDenied") {
-                self.provider.explain_denial(error)
-            } else {
-                error
-            }
-        })
+        let body = Zeroizing::new(body);
+        let key = serde_json::from_slice(&body)
+            .map(|UsedKey { arn }| arn.chars().take(MESSAGE_CHARS_MAX).collect());
+        parse_response(head.status.as_u16(), &body, member)
+            .map(|bytes| (bytes, key.unwrap_or_default()))
+            .map_err(|problem| {
+                let error =
+                    io::Error::other(format!("{operation} at {} failed: {problem}", self.endpoint));
+                if problem.contains("AccessDenied") {
+                    self.provider.explain_denial(error)
+                } else {
+                    error
+                }
+            })
     }
 }
 

@@ -34,6 +34,7 @@ pub mod storage;
 pub mod throttle;
 pub mod timestamp;
 pub mod tls;
+mod trusted_certificates;
 pub mod xml;
 
 /// Looks up an environment variable.

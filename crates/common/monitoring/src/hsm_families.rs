@@ -222,7 +222,8 @@ fn expiries<'a>(
     earliest
 }
 
-fn is_serving(status: &StatusReply) -> bool {
+/// Whether an HSM accepts clients, and uses keys for them.
+pub fn is_serving(status: &StatusReply) -> bool {
     matches!(status.state(), HsmState::Serving | HsmState::CutOff)
         && status.phase() != ClusterPhase::Uninitialized
         && status.older_by.is_none()

@@ -15,6 +15,7 @@ mod prometheus;
 mod reports;
 
 pub use backups::cluster_backups;
+pub use hsm_families::is_serving;
 pub use hsm_families::{DiskSpace, HsmMetricsInput};
 pub use hsm_text::hsm_metrics;
 pub use prometheus::{MetricType, PrometheusText};

@@ -20,7 +20,7 @@ use crate::ownership::{
 use crate::refusal::RefusalKind;
 pub use crate::status::{HsmState, MemberStatus, StatusReply};
 use crate::supervision::{
-    Activate, DueIssuers, FetchedIssuerKeys, IssuerSource, OpenGatewayPassword, OwnAuditLog,
+    Activate, DueIssuers, FetchedIssuerKeys, IssuerSource, OpenGatewayPassword, OwnAuditLog, Reseal,
 };
 
 /// One request to the administration port.
@@ -32,7 +32,7 @@ pub struct AdminRequest {
     /// The operation.
     #[prost(
         oneof = "AdminOperation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 130, 131, 132, 133, 134, 170, 171, 172"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 130, 131, 132, 133, 134, 170, 171, 172"
     )]
     pub operation: Option<AdminOperation>,
 }
@@ -103,6 +103,9 @@ pub enum AdminOperation {
     /// To a server's HSM: list what gives access to the cluster beside its kit.
     #[prost(message, tag = "44")]
     ListAccess(ListAccess),
+    /// To a server's HSM: seal its secrets anew.
+    #[prost(message, tag = "45")]
+    Reseal(Reseal),
     /// Wait until the status is current.
     #[prost(message, tag = "39")]
     CatchUp(CatchUp),

@@ -149,6 +149,14 @@ pub enum ProblemKind {
     EarlierAccess = 56,
     /// A member was away while all the others were replaced.
     MemberListOutdated = 57,
+    /// A running HSM's seal no longer opens, so it would not start again.
+    SealFailing = 58,
+    /// A server cannot delete old backups.
+    BackupDeletion = 59,
+    /// An HSM has no majority, and uses keys only as long as the cut-off policy allows.
+    CutOff = 60,
+    /// A server's name no longer resolves.
+    NameUnresolved = 61,
 }
 
 impl Problem {
@@ -265,6 +273,10 @@ impl ProblemKind {
             Self::CriticalZone => "critical-zone",
             Self::CommandUnfinished => "command-unfinished",
             Self::EarlierKit => "earlier-kit",
+            Self::SealFailing => "seal-failing",
+            Self::BackupDeletion => "backup-deletion",
+            Self::CutOff => "cut-off",
+            Self::NameUnresolved => "name-unresolved",
             Self::EarlierAccess => "earlier-access",
             Self::MemberListOutdated => "member-list-outdated",
         }

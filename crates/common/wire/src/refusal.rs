@@ -46,6 +46,8 @@ pub enum RefusalKind {
     InvalidBackup = 18,
     /// A disk or a destination has failed.
     Storage = 19,
+    /// The seal of the server's HSM does not open.
+    Seal = 20,
 }
 
 impl RefusalKind {
@@ -78,6 +80,7 @@ impl RefusalKind {
             Self::NoBackupRecipient => "no-backup-recipient",
             Self::InvalidBackup => "invalid-backup",
             Self::Storage => "storage",
+            Self::Seal => "seal",
         }
     }
 }

@@ -185,6 +185,12 @@ pub struct StatusReply {
     /// `kms-stored-key`. Empty from versions up to 0.3.0.
     #[prost(string, tag = "205")]
     pub disk_protection: String,
+    /// What its disk needs at the next start: a KMS key's ARN, or a TPM seal with its PCRs. Empty for other seals.
+    #[prost(string, tag = "208")]
+    pub seal_dependency: String,
+    /// If it is cut off and the policy has a limit: for how much longer it uses keys.
+    #[prost(uint64, optional, tag = "209")]
+    pub serving_seconds_left: Option<u64>,
     /// The owner's settings, if there are any.
     #[prost(message, optional, tag = "206")]
     pub ownership: Option<Ownership>,

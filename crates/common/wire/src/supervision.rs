@@ -12,6 +12,32 @@ pub const GATEWAY_PASSWORD_INFO: &[u8] = b"strongroom gateway password 1";
 /// The HPKE `info` of [`crate::backup::GiveBackupPart::sealed_key`].
 pub const BACKUP_FILE_KEY_INFO: &[u8] = b"strongroom backup file key 1";
 
+/// The HPKE `info` of [`Reseal::sealed_secret`].
+pub const RESEAL_INFO: &[u8] = b"strongroom new seal key 1";
+
+/// Seal this HSM's secrets anew. Its directory must have a request for that seal. The supervisor never relays it.
+#[derive(Clone, PartialEq, Message)]
+pub struct Reseal {
+    /// The kind of seal, as in a sealed file.
+    #[prost(uint32, tag = "1")]
+    pub kind: u32,
+    /// The value of `--seal`.
+    #[prost(string, tag = "2")]
+    pub setting: String,
+    /// The seal's key or passphrase, sealed to this HSM.
+    #[prost(bytes = "vec", tag = "3")]
+    pub sealed_secret: Vec<u8>,
+    /// That key as its provider has encrypted it.
+    #[prost(bytes = "vec", tag = "4")]
+    pub wrapped: Vec<u8>,
+    /// What the machine's disk has that opens the seal.
+    #[prost(string, optional, tag = "5")]
+    pub weakness: Option<String>,
+    /// As in the HSM's status.
+    #[prost(string, tag = "6")]
+    pub dependency: String,
+}
+
 /// Activate the cluster. Until then a server's HSM accepts no client, so no stranger can become its first admin.
 #[derive(Clone, PartialEq, Message)]
 pub struct Activate {

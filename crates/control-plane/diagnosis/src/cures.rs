@@ -59,9 +59,12 @@ pub(crate) fn fit_to_hsm(
     if kind == ProblemKind::CryptoUserLocked {
         let describe = |user: String| match gateway_of(cluster_dir, &user) {
             Some(kind) => gateway_lock_out(cluster_dir, kind),
-            None => lock_out("crypto user", &user, &new_password(&user, "crypto-user")),
+            None => lock_out("crypto user", &user, &unlock_user(status, &user, "crypto-user")),
         };
         return locked_crypto_users(cluster_dir, status).into_iter().map(describe).collect();
+    }
+    if kind == ProblemKind::NoLeader {
+        return vec![no_leader(cluster_dir)];
     }
     if kind == ProblemKind::AdminLocked && !status.locked_admins.is_empty() {
         let names = status.locked_admins.iter().map(|admin| &admin.name);
@@ -70,7 +73,8 @@ pub(crate) fn fit_to_hsm(
             .collect();
     }
     if let Some(auditors) = LockedUsers::of(problem).filter(|it| it.is_complete) {
-        let describe = |name: &String| lock_out("auditor", name, &new_password(name, "auditor"));
+        let describe =
+            |name: &String| lock_out("auditor", name, &unlock_user(status, name, "auditor"));
         return auditors.names.iter().map(describe).collect();
     }
     if kind == ProblemKind::ClusterKeyUnsigned
@@ -94,6 +98,15 @@ pub(crate) fn fit_to_hsm(
         return vec![fit(cluster_dir, &message)];
     }
     vec![fit(cluster_dir, message)]
+}
+
+/// The problem of a cluster without a leader.
+pub(crate) fn no_leader(cluster_dir: &ClusterDir) -> String {
+    format!(
+        "the cluster has no leader, so it accepts no changes: start the stopped HSMs, and check that they reach one another on \
+         port 2225. If most are lost for good, `strongroom recover{}` continues without them",
+        cluster_dir.dir_option()
+    )
 }
 
 /// The command that renews the owner's certificates.
@@ -144,6 +157,15 @@ fn unlock(cluster_dir: &ClusterDir, status: &StatusReply, admin: &str) -> String
 
 fn lock_out(role: &str, user: &str, cure: &str) -> String {
     format!("{}{user}: {cure}", lock_out_prefix(role))
+}
+
+/// Without that option, the change would end the logins of the user's running programs. Log level 0 lacks it.
+fn unlock_user(status: &StatusReply, user: &str, role: &str) -> String {
+    let option = if status.level == 0 { "" } else { " --keep-previous none" };
+    format!(
+        "have an admin set its password again, the same or a new one, with `cloudhsm-cli user change-password --username {} --role {role}{option}`",
+        shell_quote(user)
+    )
 }
 
 fn new_password(user: &str, role: &str) -> String {

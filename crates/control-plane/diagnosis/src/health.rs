@@ -3,6 +3,7 @@
 
 use strongroom_client::config::{Config, ConnectTarget};
 use strongroom_description::{ClusterDescription, GatewayKind, HsmDescription};
+use strongroom_files::escape::shell_quote;
 use strongroom_kit::callers::CallerRole;
 use strongroom_pki::calendar;
 use strongroom_protocols::server::ServerRequest;
@@ -18,6 +19,7 @@ use strongroom_region::{control, gateway};
 use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
 use strongroom_wire::message::ClusterPhase;
+use strongroom_wire::ownership::NamedCredential;
 
 use crate::{backups, cures};
 
@@ -127,6 +129,29 @@ pub(crate) fn of_services(cluster_dir: &ClusterDir) -> Vec<Problem> {
         problem.message = cures::fit(cluster_dir, &problem.message);
     }
     problems
+}
+
+/// The named credentials that expire within a month. One that has expired is only listed.
+pub(crate) fn of_credentials(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Problem> {
+    let soon = calendar::now()..calendar::now() + 30 * calendar::DAY_SECONDS;
+    let credentials = status
+        .ownership
+        .iter()
+        .flat_map(|it| &it.credentials)
+        .filter(|it| soon.contains(&it.expires));
+    let describe = |it: &NamedCredential| {
+        let (name, time) = (shell_quote(&it.name), calendar::extended_time(it.expires));
+        let command = format!(
+            "strongroom credential add {name} --role {} --out DIR{}",
+            it.role,
+            cluster_dir.dir_option()
+        );
+        Problem::new(
+            ProblemKind::CertificateExpiring,
+            format!("the credential {name} is valid until {time}: run `{command}`"),
+        )
+    };
+    credentials.map(describe).collect()
 }
 
 /// A notice if the cluster's next backup is also sealed to its region's key.

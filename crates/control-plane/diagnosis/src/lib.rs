@@ -11,7 +11,9 @@ pub mod doctor;
 mod health;
 pub mod inspector;
 mod member_cures;
+mod names;
 #[cfg(test)]
 mod runbook_tests;
 pub mod status;
+mod urgency;
 mod zones;

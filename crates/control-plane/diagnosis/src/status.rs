@@ -1,10 +1,10 @@
 //! `strongroom status`: a region's state, for people or programs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use strongroom_description::{ClusterDescription, HsmDescription};
-use strongroom_files::hex;
+use strongroom_files::{escape, hex};
 use strongroom_hsm::mode_name;
 use strongroom_monitoring::cluster_backups;
 use strongroom_planner::{is_member, mismatches};
@@ -16,22 +16,14 @@ use strongroom_region::control;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::backup::BackupReport;
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
-use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPolicy};
+use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole};
 
 use crate::health::ClientView;
 use crate::member_cures::{MemberState, unfinished_commands};
-use crate::{backups, cures, health, zones};
+use crate::names::{condition, phase, policy, severity_name};
+use crate::urgency::ClientService;
+use crate::{backups, cures, health, urgency, zones};
 
-/// The kinds that cause others, in the order in which to cure them.
-const CAUSES: [ProblemKind; 7] = [
-    ProblemKind::OlderDisk,
-    ProblemKind::AheadOfCluster,
-    ProblemKind::ServerUnreachable,
-    ProblemKind::NoServerResponds,
-    ProblemKind::HsmDown,
-    ProblemKind::NoLeader,
-    ProblemKind::HsmDataLost,
-];
 /// How well the keys are protected.
 const SOFTWARE: &str = "software, not FIPS-validated";
 const FILE_SEAL: &str =
@@ -165,6 +157,15 @@ impl<'a> ClusterStatus<'a> {
             .map(|best| best.hsm_id.as_str())
     }
 
+    fn client_service(&self) -> Option<ClientService> {
+        let accepted = self
+            .found
+            .iter()
+            .filter(|it| !it.client.refused)
+            .filter_map(|it| it.status.as_ref().ok());
+        ClientService::of(accepted, self.leader().is_some())
+    }
+
     fn backups(&self) -> Option<BackupReport> {
         cluster_backups(self.found.iter().filter_map(|found| found.status.as_ref().ok()))
     }
@@ -228,7 +229,7 @@ impl<'a> ClusterStatus<'a> {
         }
     }
 
-    /// All that the operator should know, each message once, in the order of the messages.
+    /// All that the operator should know, each message once, the most urgent first.
     fn all_problems(&self, cluster_dir: &ClusterDir) -> Vec<Problem> {
         // That is one HSM's view. The cluster's is in `cluster_problems`.
         let reported = self.problems().filter(|it| it.kind() != ProblemKind::NoLeader);
@@ -244,6 +245,7 @@ impl<'a> ClusterStatus<'a> {
         problems.extend(health::of_backup_key(cluster_dir));
         problems.sort_by(|a, b| a.message.cmp(&b.message));
         problems.dedup_by(|a, b| a.message == b.message);
+        urgency::sort(&mut problems);
         problems
     }
 
@@ -293,6 +295,7 @@ impl<'a> ClusterStatus<'a> {
     fn cluster_problems(&self, cluster_dir: &ClusterDir, is_current: bool) -> Vec<Problem> {
         let Some(best) = self.best else { return Vec::new() };
         let mut problems = unfinished_commands(cluster_dir, best);
+        problems.extend(health::of_credentials(cluster_dir, best));
         for request in &best.waiting {
             let (id, fingerprint) = (&request.hsm_id, hex(&request.fingerprint));
             let message =
@@ -315,12 +318,10 @@ impl<'a> ClusterStatus<'a> {
             problems.extend(zones::critical_zones(&best.members));
         }
         if self.leader().is_none() && is_current && !best.members.is_empty() {
-            let message = format!(
-                "the cluster has no leader, so it accepts no changes: start the stopped HSMs, and check that they reach \
-                 one another on port 2225. If most are lost for good, `strongroom recover{}` continues without them",
-                cluster_dir.dir_option()
+            problems.push(
+                Problem::new(ProblemKind::NoLeader, cures::no_leader(cluster_dir))
+                    .with_severity(Severity::Outage),
             );
-            problems.push(Problem::new(ProblemKind::NoLeader, message));
         }
         problems
     }
@@ -339,6 +340,7 @@ impl<'a> ClusterStatus<'a> {
             "secrets-epoch": best.map(|best| best.secrets_epoch),
             "level": best.map(|best| best.level),
             "backups": self.backups().as_ref().map(backups::to_json),
+            "clients": self.client_service().map(ClientService::to_json),
             "waiting": waiting.map(|request| json!({
                 "hsm-id": request.hsm_id,
                 "address": request.address,
@@ -392,6 +394,8 @@ impl<'a> ClusterStatus<'a> {
                 "seal": status.seal,
                 "seal-meaning": meaning(status),
                 "disk-protection": disk_protection(status),
+                "seal-needs": (!status.seal_dependency.is_empty()).then_some(&status.seal_dependency),
+                "serving-seconds-left": status.serving_seconds_left,
                 "process-id": status.process_id,
                 "uptime-seconds": status.uptime_seconds,
                 "memory-bytes": status.memory_bytes,
@@ -429,6 +433,9 @@ impl<'a> ClusterStatus<'a> {
                 self.leader().unwrap_or("none"),
             ));
         }
+        if let Some(text) = self.client_service().and_then(ClientService::impairment) {
+            output.line(format_args!("  {text}"));
+        }
         for found in self.found {
             self.print_hsm(cluster_dir, found, output);
         }
@@ -445,12 +452,11 @@ impl<'a> ClusterStatus<'a> {
         for problem in &problems {
             output.line(format_args!("  ! {}", problem.message));
         }
-        let kinds: BTreeSet<_> = problems.iter().map(Problem::kind).collect();
-        if !kinds.is_empty() {
-            let first = CAUSES.into_iter().filter(|kind| kinds.contains(kind));
-            let rest = kinds.iter().copied().filter(|kind| !CAUSES.contains(kind));
-            let names: Vec<_> = first.chain(rest).map(ProblemKind::name).collect();
-            output.line(format_args!("  runbook: {}", names.join(", ")));
+        if !problems.is_empty() {
+            output.line(format_args!(
+                "  runbook: {}",
+                urgency::runbook_entries(&problems).join(", ")
+            ));
         }
     }
 
@@ -489,9 +495,13 @@ impl<'a> ClusterStatus<'a> {
                     status.connections,
                     status.memory_bytes / (1024 * 1024),
                     status.uptime_seconds,
-                    disk_protection(status),
-                    status.release(),
-                ));
+                    disk_protection(status), status.release(), ));
+                if !["", &status.seal].contains(&status.seal_dependency.as_str()) {
+                    output.line(format_args!(
+                        "    its seal needs {}",
+                        escape::line(&status.seal_dependency)
+                    ));
+                }
             }
         }
     }
@@ -499,42 +509,6 @@ impl<'a> ClusterStatus<'a> {
 
 fn leads(status: &StatusReply) -> bool {
     !status.leader.is_empty() && status.leader == status.hsm_id
-}
-
-/// The phase as CloudHSM's API names it.
-fn phase(status: &StatusReply) -> &'static str {
-    match status.phase() {
-        ClusterPhase::Locked => "LOCKED",
-        ClusterPhase::Uninitialized => "UNINITIALIZED",
-        ClusterPhase::Initialized => "INITIALIZED",
-        ClusterPhase::Active => "ACTIVE",
-    }
-}
-
-fn condition(state: HsmState) -> &'static str {
-    match state {
-        HsmState::Serving => "serving",
-        HsmState::Waiting => "waiting",
-        HsmState::CatchingUp => "catching-up",
-        HsmState::CutOff => "cut-off",
-        HsmState::Retired => "retired",
-    }
-}
-
-fn severity_name(severity: Severity) -> &'static str {
-    match severity {
-        Severity::Notice => "notice",
-        Severity::Warning => "warning",
-        Severity::Outage => "outage",
-    }
-}
-
-fn policy(policy: SetJoinPolicy) -> String {
-    match policy.policy() {
-        JoinPolicy::Automatic => "automatic".to_owned(),
-        JoinPolicy::Owner => "owner".to_owned(),
-        JoinPolicy::Quorum => format!("quorum of {}", policy.approvals),
-    }
 }
 
 /// Versions up to 0.3.0 report only their seal.
@@ -666,7 +640,8 @@ mod tests {
         let mut found = cluster();
         if let Ok(status) = &mut found[0].status {
             let policy = JoinPolicy::Automatic.into();
-            status.join_policy = Some(SetJoinPolicy { policy, approvals: 0 });
+            status.join_policy =
+                Some(strongroom_wire::message::SetJoinPolicy { policy, approvals: 0 });
             status.seal = "file".to_owned();
             status.warnings = vec!["one HSM only".to_owned()];
         }

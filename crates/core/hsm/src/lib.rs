@@ -59,13 +59,14 @@ pub use data_dir::seal::config::{ResealRequest, SealConfig, SealSpec};
 pub use data_dir::seal::credential::{credential_source, secret_on_disk};
 pub use data_dir::seal::passphrase::{ask_secret, passphrase_credential};
 pub use data_dir::seal::protection::DiskProtection;
-pub use data_dir::seal::{PassphraseSource, check_seal, present_seal};
+pub use data_dir::seal::reseal::prepare_reseal;
+pub use data_dir::seal::{PassphraseSource, check_seal, present_seal, sealed_file};
 pub use data_dir::zeroise::{
     EXIT_ZEROISED, ZEROISED_FILE, is_incomplete_zeroisation, is_zeroised_record,
 };
 pub use data_dir::{
-    DEVICE_CERTIFICATE_FILE, LOG_FILE, RESEAL_REQUEST_FILE, SOCKET_FILE, SOCKET_POINTER_FILE,
-    new_hsm_id,
+    DEVICE_CERTIFICATE_FILE, LOG_FILE, RESEAL_REQUEST_FILE, SEAL_KEY_FILE, SOCKET_FILE,
+    SOCKET_POINTER_FILE, new_hsm_id,
 };
 pub use error::Error;
 pub use os::detach::{

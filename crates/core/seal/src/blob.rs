@@ -57,7 +57,9 @@ impl SealKind {
         matches!(self, Self::Token | Self::Kms | Self::Command)
     }
 
-    fn from_byte(byte: u8) -> Option<Self> {
+    /// The kind with this number in a sealed file.
+    #[must_use]
+    pub fn from_byte(byte: u8) -> Option<Self> {
         [Self::File, Self::Passphrase, Self::Token, Self::Tpm, Self::Kms, Self::Command]
             .into_iter()
             .find(|kind| *kind as u8 == byte)

@@ -84,6 +84,12 @@ impl ExternalSeal {
         Self { key, header }
     }
 
+    /// The key in both forms, for a running HSM that is to take this seal.
+    #[must_use]
+    pub fn parts(&self) -> (&[u8], &SealHeader) {
+        (self.key.as_bytes(), &self.header)
+    }
+
     fn key_of(&self, salt: &[u8]) -> SecretBytes {
         let info = [b"strongroom seal 1 ", self.name().as_bytes(), b"\0", salt].concat();
         symmetric::derive(self.key.as_bytes(), &info)

@@ -137,6 +137,18 @@ impl RootSecrets {
         Ok(())
     }
 
+    /// Stores them under another seal, unless they are destroyed or being destroyed.
+    ///
+    /// # Errors
+    /// [`Error::NoCluster`] in that case; else the seal's or the disk's error, and they stay as they were.
+    pub fn reseal(&self, seal: Arc<dyn Seal>) -> Result<(), Error> {
+        let mut kept = self.lock_kept();
+        let storage = kept.as_mut().filter(|it| it.is_writable).ok_or(Error::NoCluster)?;
+        keep(&*seal, &storage.path, self.to_bytes().as_bytes())?;
+        storage.seal = seal;
+        Ok(())
+    }
+
     /// Loads a folder's secrets, or generates and saves those of a new cluster.
     ///
     /// # Errors

@@ -92,6 +92,8 @@ pub enum ServerRequest {
     DismissBackups(Vec<String>),
     /// Look at the destination now, so that the next status is current.
     RefreshBackups,
+    /// Try the seal and the destinations now. Version 0.4.0 does not know it.
+    Probe,
     /// Name the servers in the newest backup of each lineage at the destination. The HSM needs no cluster for that.
     ListBackupServers,
     /// Check that a new HSM could be sealed here, no more weakly than the present one. Version 0.3.0 does not know it.

@@ -22,6 +22,11 @@ pub(crate) trait KeyWrapper {
     fn weakness(&self) -> Option<String> {
         None
     }
+
+    /// The provider's own name for the key that has decrypted.
+    fn key_name(&self) -> String {
+        String::new()
+    }
 }
 
 /// The helper's result.
@@ -29,6 +34,7 @@ pub(crate) struct SealKey {
     pub key: SecretBytes,
     pub wrapped: Vec<u8>,
     pub weakness: Option<String>,
+    pub key_name: String,
 }
 
 /// Serves the one request on standard input.
@@ -43,10 +49,14 @@ pub fn run(seal: &SealSetting, cluster_id: &str) -> io::Result<()> {
     let mut request = Vec::new();
     (&socket).take(ExternalSeal::WRAPPED_BYTES_MAX as u64).read_to_end(&mut request)?;
     match catch_panic(|| unseal(seal, cluster_id, request)).flatten() {
-        Ok(SealKey { key, wrapped, weakness }) => {
-            let weakness = format!("{}\n", escape::line(&weakness.unwrap_or_default()));
+        Ok(SealKey { key, wrapped, weakness, key_name }) => {
+            let lines = format!(
+                "{}\n{}\n",
+                escape::line(&weakness.unwrap_or_default()),
+                escape::line(&key_name)
+            );
             let length = (wrapped.len() as u32).to_be_bytes();
-            [&[0], key.as_bytes(), weakness.as_bytes(), &length, &wrapped]
+            [&[0], key.as_bytes(), lines.as_bytes(), &length, &wrapped]
                 .iter()
                 .try_for_each(|part| socket.write_all(part))?;
         }
@@ -85,7 +95,7 @@ fn unwrap_or_generate(provider: &dyn KeyWrapper, mut wrapped: Vec<u8>) -> Result
     {
         return Err("it did not return the key that it had encrypted".to_owned());
     }
-    Ok(SealKey { key, wrapped, weakness: provider.weakness() })
+    Ok(SealKey { key, wrapped, weakness: provider.weakness(), key_name: provider.key_name() })
 }
 
 pub(crate) fn generate_key() -> Result<SecretBytes, String> {

@@ -1,5 +1,6 @@
 //! Seal `kms`: a symmetric key in a service with AWS's KMS API encrypts the seal's key.
 
+use std::cell::OnceCell;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -64,7 +65,7 @@ impl KmsSetting {
         }
         let client =
             KmsClient::new(&|name| self.variable(name, &env_var)).map_err(|e| e.to_string())?;
-        Ok(KmsWrapper { setting: self, client, cluster_id })
+        Ok(KmsWrapper { setting: self, client, cluster_id, key_arn: OnceCell::new() })
     }
 
     fn credentials_file(&self) -> Option<&String> {
@@ -96,6 +97,8 @@ struct KmsWrapper<'a> {
     setting: &'a KmsSetting,
     client: KmsClient,
     cluster_id: &'a str,
+    /// An alias may lead to another key by now.
+    key_arn: OnceCell<String>,
 }
 
 impl KeyWrapper for KmsWrapper<'_> {
@@ -106,7 +109,13 @@ impl KeyWrapper for KmsWrapper<'_> {
     }
 
     fn unwrap(&self, wrapped: &[u8]) -> Result<SecretBytes, String> {
-        self.client.decrypt(wrapped).map(|key| SecretBytes::copied(&key)).map_err(|e| e.to_string())
+        let (key, arn) = self.client.decrypt(wrapped).map_err(|e| e.to_string())?;
+        self.key_arn.get_or_init(|| arn);
+        Ok(SecretBytes::copied(&key))
+    }
+
+    fn key_name(&self) -> String {
+        self.key_arn.get().cloned().unwrap_or_default()
     }
 
     fn weakness(&self) -> Option<String> {

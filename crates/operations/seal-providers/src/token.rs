@@ -56,7 +56,12 @@ pub(crate) fn unseal(
     let weakness =
         weakness.map(|reason| format!("SoftHSM2 keeps its token in files, and its PIN {reason}"));
     let _ = module.finalize();
-    unseal.map(|(key, wrapped)| SealKey { key, wrapped: wrapped.into(), weakness })
+    unseal.map(|(key, wrapped)| SealKey {
+        key,
+        wrapped: wrapped.into(),
+        weakness,
+        key_name: String::new(),
+    })
 }
 
 fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, String> {

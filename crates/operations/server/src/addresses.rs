@@ -2,6 +2,7 @@
 //!
 //! Members pin one another's device keys. So a false answer of DNS can deny service, and nothing more.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpStream, ToSocketAddrs as _, UdpSocket};
 use std::time::Duration;
@@ -11,11 +12,12 @@ use rustls::pki_types::ServerName;
 use strongroom_description::HsmDescription;
 use strongroom_protocols::deadline_stream::DeadlineStream;
 use strongroom_provisioner::certificates::{self, pinned_tls};
-use strongroom_provisioner::{Error, Result};
+use strongroom_provisioner::{Error, Result, usage};
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::{PORT_PEERS, PORT_SUPERVISOR};
 
 use crate::claim::{ClaimRecord, ClaimedServer};
+use crate::health::ServerTask;
 use crate::supervisor::ServerSupervisor;
 use crate::{ServerSettings, lock};
 
@@ -140,6 +142,24 @@ pub(crate) fn report_moved_members(
         }
     }
     Ok(())
+}
+
+/// Reports the members' names that have resolved here, and no longer do. Clients and commands need them, and so does a
+/// member that moves. `resolved` lasts from one call to the next.
+pub(crate) fn check_names(server: &ServerSupervisor, resolved: &mut BTreeSet<String>) {
+    let members = server.sample().map(|it| it.status.members.clone()).unwrap_or_default();
+    let names = members.into_iter().map(|it| it.name).filter(|it| !it.is_empty());
+    let (found, mut lost): (Vec<_>, Vec<_>) = names.partition(|name| !resolve(name).is_empty());
+    resolved.extend(found);
+    lost.retain(|name| resolved.contains(name));
+    let result = match lost.is_empty() {
+        true => Ok(()),
+        false => Err(usage!(
+            "{}. Restore the name in DNS, or check this machine's resolver",
+            lost.join(", ")
+        )),
+    };
+    let _ = server.record(ServerTask::Names, result);
 }
 
 pub(crate) fn resolve(name: &str) -> Vec<IpAddr> {

@@ -75,6 +75,10 @@ impl AuditSchedule {
         claimed: &ClaimedServer,
         prune: bool,
     ) -> Result {
+        server
+            .audit_destination
+            .ping()
+            .map_err(Error::io(server.audit_destination.location().to_string()))?;
         let trust = TrustAnchors::under(claimed.customer_ca.der())
             .and_then(|it| it.and_former(claimed.former_cas()))
             .map_err(Error::other)?;

@@ -2,6 +2,7 @@
 
 use std::net::UdpSocket;
 
+use strongroom_aws::storage::StorageLocation;
 use strongroom_hsm::{DiskProtection, PassphraseSource, SealConfig};
 use strongroom_kit::protect_memory;
 use strongroom_protocols::server::ServerClaim;
@@ -10,12 +11,11 @@ use strongroom_provisioner::driver::supervisor::{check_seal, try_seal_once};
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal_providers::SealSetting;
 
-use crate::ServerSettings;
 use crate::claim::ClaimRecord;
-use crate::destination::Destination;
-use crate::destination_check::DestinationCheck;
+use crate::destination_probe::DestinationProbe;
+use crate::{ServerSettings, mounts};
 
-/// Checks the addresses, that the present seal opens, that the configured one works, and that backups can be written.
+/// Checks the addresses, that the present seal opens, that the configured one works, and that backups can be stored and read.
 pub fn check(settings: &ServerSettings, progress: &Progress) -> Result {
     protect_memory()?;
     check_passphrase(settings)?;
@@ -28,6 +28,9 @@ pub fn check(settings: &ServerSettings, progress: &Progress) -> Result {
     let dir = claim.as_ref().map_or_else(|| settings.dir.clone(), |it| settings.hsm_dir(it));
     let protection = strongroom_hsm::check_seal(&config, &dir)?;
     progress.line(format_args!("Seal {} works.", settings.seal.name()));
+    if !protection.dependency.is_empty() {
+        progress.line(format_args!("The disk needs {}.", protection.dependency));
+    }
     match &settings.seal {
         SealSetting::File => progress.line("! A copy of this machine's disk reveals the keys."),
         SealSetting::Tpm(tpm) if tpm.pcrs != 0 => progress.line(
@@ -38,13 +41,42 @@ pub fn check(settings: &ServerSettings, progress: &Progress) -> Result {
     if let Some(problem) = protection.weakness("this server") {
         progress.line(format_args!("! {}", problem.message));
     }
-    DestinationCheck::both(settings).iter().try_for_each(|it| it.run(cluster_id))?;
-    let backups = Destination::new(settings.backup_destination());
+    let [mut backups, mut audit] = DestinationProbe::both(settings);
+    for probe in [&mut backups, &mut audit] {
+        let result = probe.write_and_read(cluster_id);
+        probe.delete_test_file();
+        result?;
+    }
     progress.line(format_args!("Backups can be written to {}.", backups.location()));
-    if backups.is_on_file_system_of(&settings.dir) {
+    if let Some(error) = &backups.deletion_error {
+        progress.line(format_args!("! Old backups cannot be deleted: {error}."));
+    }
+    if let StorageLocation::Directory(dir) = backups.location()
+        && let Some(mount) =
+            mounts::network_mount(dir).filter(|it| it.parent() == Some("/".as_ref()))
+    {
+        progress.line(format_args!(
+            "! If {} hangs, systemd does not start the server. Mount it below /mnt.",
+            mount.display()
+        ));
+    }
+    if backups.destination.is_on_file_system_of(&settings.dir).unwrap_or(false) {
         progress.line("! That is this server's own disk. Use storage that outlives the machine.");
     }
     Ok(())
+}
+
+/// Checks only that the HSM's seal would open at its next start. A PIN that was refused is not tried again.
+pub fn check_seal_opens(settings: &ServerSettings) -> Result {
+    protect_memory()?;
+    check_passphrase(settings)?;
+    let Some(claim) = ClaimRecord::read(&settings.dir)?.map(|record| record.claim) else {
+        return Ok(());
+    };
+    // Without the cures for an HSM that is down.
+    let config = SealConfig { server_cluster_id: None, ..seal_config(settings, &claim.cluster_id) };
+    let open = || Ok(strongroom_hsm::check_seal(&config, &settings.hsm_dir(&claim))?);
+    try_seal_once(&HostDir::at(&settings.dir), &settings.seal, open).map(drop)
 }
 
 /// Checks that a new HSM could take the place of this one, under a seal that is no weaker.
@@ -62,7 +94,7 @@ pub(crate) fn check_new_seal(settings: &ServerSettings, claim: &ServerClaim) -> 
     )?)
 }
 
-fn seal_config(settings: &ServerSettings, cluster_id: &str) -> SealConfig {
+pub(crate) fn seal_config(settings: &ServerSettings, cluster_id: &str) -> SealConfig {
     SealConfig {
         wanted: settings.seal.spec(),
         previous: settings.previous_seal.as_ref().map(SealSetting::spec),

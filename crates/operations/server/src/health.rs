@@ -27,11 +27,20 @@ pub(crate) enum ServerTask {
     KmipGateway,
     Backup,
     AuditArchive,
+    Seal,
+    Names,
 }
 
 impl ServerTask {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Hsm, Self::KmsGateway, Self::KmipGateway, Self::Backup, Self::AuditArchive];
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Hsm,
+        Self::KmsGateway,
+        Self::KmipGateway,
+        Self::Backup,
+        Self::AuditArchive,
+        Self::Seal,
+        Self::Names,
+    ];
 
     pub(crate) fn of_gateway(kind: GatewayKind) -> Self {
         match kind {
@@ -48,6 +57,8 @@ impl ServerTask {
             Self::KmipGateway => "kmip",
             Self::Backup => "backup",
             Self::AuditArchive => "audit-archive",
+            Self::Seal => "seal",
+            Self::Names => "names",
         }
     }
 
@@ -58,6 +69,8 @@ impl ServerTask {
             Self::KmsGateway | Self::KmipGateway => ProblemKind::GatewayDown,
             Self::Backup => ProblemKind::BackupFailing,
             Self::AuditArchive => ProblemKind::AuditArchiveFailing,
+            Self::Seal => ProblemKind::SealFailing,
+            Self::Names => ProblemKind::NameUnresolved,
         }
     }
 
@@ -68,6 +81,8 @@ impl ServerTask {
             Self::KmipGateway => "its KMIP gateway does not start",
             Self::Backup => "it cannot make backups",
             Self::AuditArchive => "it cannot archive its audit log",
+            Self::Seal => "its seal no longer opens, so its HSM would not start again",
+            Self::Names => "it no longer resolves",
         }
     }
 }
@@ -96,7 +111,7 @@ pub(crate) struct ServerHealth {
     pub sample: Option<Arc<HsmSample>>,
     /// The message of each task whose last run failed.
     pub failures: BTreeMap<ServerTask, String>,
-    /// The message of each task whose destination can't be written.
+    /// The message of each task whose destination fails its probe.
     pub unwritable: BTreeMap<ServerTask, String>,
     /// The last answer of each gateway that runs.
     pub pings: BTreeMap<GatewayKind, Result<(), String>>,
@@ -112,7 +127,7 @@ impl ServerHealth {
         self.sample.clone().filter(|sample| sample.taken.elapsed() < SAMPLE_LIFETIME)
     }
 
-    /// Why a task fails. The check of its destination comes first, because it knows the cure.
+    /// Why a task fails. The probe of its destination comes first, because it knows the cure.
     pub(crate) fn failure(&self, task: ServerTask) -> Option<&String> {
         self.unwritable.get(&task).or_else(|| self.failures.get(&task))
     }
@@ -144,8 +159,8 @@ impl ServerHealth {
         Self::update(&mut self.failures, task, result);
     }
 
-    /// Records whether a task's destination can be written.
-    pub(crate) fn record_check(&mut self, task: ServerTask, result: &Result) {
+    /// Records whether a task's destination works.
+    pub(crate) fn record_probe(&mut self, task: ServerTask, result: &Result) {
         Self::update(&mut self.unwritable, task, result);
     }
 

@@ -14,7 +14,7 @@ use strongroom_provisioner::{Error, Result};
 use crate::claim::{ClaimedServer, HsmStart};
 use crate::health::{HsmSample, ServerTask};
 use crate::supervisor::ServerSupervisor;
-use crate::{addresses, gateway, lock};
+use crate::{addresses, gateway, lock, seal_probe};
 
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -82,6 +82,11 @@ pub(crate) fn follow_addresses(server: &ServerSupervisor) -> Result {
     let address = addresses::own_address(server, &claimed.record);
     // On a slow disk the first HSM responds before its start has recorded the address.
     if lock(&server.advertised).is_some_and(|advertised| advertised != address) {
+        let has_failed = lock(&server.seal_probe).has_just_failed();
+        if has_failed || seal_probe::check_before_stop(server).is_err() {
+            // It may have the only open copy of the keys.
+            return Ok(());
+        }
         tracing::info!("this server's address is now {address}: restarting its HSM");
         stop(server);
         let started = ensure_running(server, true);

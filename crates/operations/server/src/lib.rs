@@ -23,9 +23,9 @@
 //! | `process` | Start, periodic tasks, stop and restart. Start here. |
 //! | `listener`, `requests`, `relay`, `authorization` | Port 2226: who calls, what each role may ask, and port 2224 behind it. |
 //! | `monitoring` | `/live`, `/ready` and `/metrics`. |
-//! | `backups`, `audit_archive`, `destination_check`, `gateway`, `hsm_process`, `addresses` | One task each. |
+//! | `backups`, `audit_archive`, `destination_probe`, `seal_probe`, `gateway`, `hsm_process`, `addresses` | One task each. |
 //! | `supervisor` | The state that they share. |
-//! | `claim`, `health`, `gateway_health`, `child`, `destination`, `settings` | Its parts. |
+//! | `claim`, `health`, `gateway_health`, `child`, `destination`, `mounts`, `settings` | Its parts. |
 
 #![forbid(unsafe_code)]
 
@@ -37,7 +37,7 @@ mod check;
 mod child;
 mod claim;
 mod destination;
-mod destination_check;
+mod destination_probe;
 mod gateway;
 mod gateway_health;
 mod gateway_key;
@@ -46,14 +46,16 @@ mod hsm_process;
 mod issuer_keys;
 mod listener;
 mod monitoring;
+mod mounts;
 mod process;
 mod relay;
 mod requests;
+mod seal_probe;
 mod settings;
 pub mod setup;
 mod supervisor;
 
-pub use check::check;
+pub use check::{check, check_seal_opens};
 #[doc(hidden)]
 pub use listener::authenticate_for_fuzzing;
 pub use process::run;

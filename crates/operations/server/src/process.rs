@@ -1,5 +1,6 @@
 //! The life of a server: bind, start the periodic tasks, wait for a signal or a restart, stop the children.
 
+use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt as _;
@@ -15,9 +16,8 @@ use strongroom_provisioner::{Error, Result, bail, certificates};
 use strongroom_wire::PORT_SUPERVISOR;
 
 use crate::backups::{self, BackupSchedule, ClusterBackups};
-use crate::destination_check::DestinationCheck;
 use crate::supervisor::{ServerSupervisor, ShutdownReason};
-use crate::{ServerSettings, gateway, hsm_process, issuer_keys, listener, monitoring};
+use crate::{ServerSettings, addresses, gateway, hsm_process, issuer_keys, listener, monitoring};
 
 /// How often a child that has ended is noticed.
 const PROCESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -27,6 +27,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 const LAST_BACKUP_TIMEOUT: Duration = Duration::from_secs(4);
 /// How often names are resolved: well within the 10 s for which clients retry.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(2);
+const NAMES_INTERVAL: Duration = Duration::from_secs(10);
 /// A login with a new key of its issuer waits for the fetch.
 const ISSUER_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -118,9 +119,18 @@ fn start_tasks(server: &Arc<ServerSupervisor>) -> Result {
     if server.settings.peers.is_some() {
         repeat(server, "peers", RESOLVE_INTERVAL, |server| monitoring::check_peers(server))?;
     }
-    for mut check in DestinationCheck::both(&server.settings) {
-        repeat(server, "destination", SAMPLE_INTERVAL, move |server| check.run_if_due(server))?;
+    for at in 0..server.destination_probes.len() {
+        repeat(server, "destination", SAMPLE_INTERVAL, move |server| {
+            crate::lock(&server.destination_probes[at]).run_if_due(server)
+        })?;
     }
+    repeat(server, "seal", SAMPLE_INTERVAL, |server| {
+        crate::lock(&server.seal_probe).run_if_due(server)
+    })?;
+    let mut resolved = BTreeSet::new();
+    repeat(server, "names", NAMES_INTERVAL, move |server| {
+        addresses::check_names(server, &mut resolved)
+    })?;
     let mut backups = BackupSchedule::default();
     repeat(server, "backups", SAMPLE_INTERVAL, move |server| backups.run_if_due(server))?;
     repeat(server, "audit", SAMPLE_INTERVAL, |server| crate::lock(&server.audit).run_if_due(server))

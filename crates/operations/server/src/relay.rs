@@ -119,6 +119,7 @@ fn requirement(operation: &AdminOperation) -> Option<(CallerRole, Option<String>
         | Op::ManagementLog(_)
         | Op::MakeBackup(_)
         | Op::NextBackupPart(_)
+        | Op::Reseal(_)
         | Op::SetQuota(_)
         | Op::Shutdown(_) => return None,
     };

@@ -2,6 +2,8 @@
 
 use std::fs::{self, File};
 use std::sync::{MutexGuard, TryLockError};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use strongroom_kit::callers::CallerRole;
 use strongroom_pki::calendar;
@@ -17,7 +19,10 @@ use crate::backups::{BackupState, ClusterBackups};
 use crate::claim::{ClaimState, ClaimedServer, HsmStart};
 use crate::health::{ServerHealth, ServerTask};
 use crate::supervisor::ServerSupervisor;
-use crate::{gateway, hsm_process, lock};
+use crate::{gateway, hsm_process, lock, seal_probe};
+
+/// A viewer must not be able to flood a seal's provider.
+const PROBE_PAUSE: Duration = Duration::from_secs(2);
 
 /// What follows the reply on a connection.
 pub(crate) enum FollowUp<'a> {
@@ -62,6 +67,7 @@ pub(crate) fn handle<'a>(
             // Otherwise the server would end for good.
             let program = strongroom_hsm::installed_program()?;
             program.metadata().map_err(Error::file(&program))?;
+            seal_probe::check_before_stop(server)?;
             server.begin_shutdown();
             follow_up = FollowUp::Restart;
         }
@@ -77,6 +83,7 @@ pub(crate) fn handle<'a>(
         }
         ServerRequest::Rename(name) if name == claimed.claim().name => {}
         ServerRequest::Rename(name) => {
+            seal_probe::check_before_stop(server)?;
             server.update_claim(|record| record.claim.name = name)?;
             hsm_process::stop(server);
             hsm_process::ensure_running(server, true)?;
@@ -116,6 +123,7 @@ pub(crate) fn handle<'a>(
         ServerRequest::DismissBackups(names) => {
             backups.edit_notes(|notes| notes.dismissed.extend(names))?
         }
+        ServerRequest::Probe => probe(server),
         ServerRequest::RefreshBackups => backups.refresh_unless_busy(),
         ServerRequest::ListBackupServers => {
             return Ok((ServerReply::Servers(backups.servers_of_all_lineages()?), follow_up));
@@ -142,6 +150,7 @@ fn requirement(request: &ServerRequest) -> (CallerRole, Option<String>) {
         ServerRequest::Describe
         | ServerRequest::Report
         | ServerRequest::Relay
+        | ServerRequest::Probe
         | ServerRequest::RefreshBackups
         | ServerRequest::ListBackupServers
         | ServerRequest::ListBackups
@@ -168,6 +177,26 @@ fn requirement(request: &ServerRequest) -> (CallerRole, Option<String>) {
         ServerRequest::RecordCommand(command) => (Owner, command.clone()),
     };
     (role, Some(action))
+}
+
+/// Runs all probes. Their results are in the next status.
+fn probe(server: &ServerSupervisor) {
+    let (asked, mut last) = (Instant::now(), lock(&server.last_requested_probe));
+    if *last > Some(asked) {
+        return;
+    }
+    thread::sleep(last.map_or(Duration::ZERO, |it| PROBE_PAUSE.saturating_sub(it.elapsed())));
+    *last = Some(Instant::now());
+    thread::scope(|scope| {
+        for probe in &server.destination_probes {
+            // Without a thread, the schedule runs it.
+            let _ = thread::Builder::new().spawn_scoped(scope, || lock(probe).run(server, true));
+        }
+        let mut seal = lock(&server.seal_probe);
+        if server.settings.seal_probe_interval.is_some() || seal.has_failed() {
+            let _ = seal.run(server);
+        }
+    });
 }
 
 fn start(server: &ServerSupervisor, claimed: &ClaimedServer, peer: &Peer, founds: bool) -> Result {

@@ -35,6 +35,8 @@ pub struct ServerSettings {
     pub seal: SealSetting,
     /// The seal that its HSM may still have.
     pub previous_seal: Option<SealSetting>,
+    /// The time between two tries of the seal; `None` for none.
+    pub seal_probe_interval: Option<Duration>,
     /// A directory or `s3://BUCKET/PREFIX` for backups; `None` for `DIR/backups`.
     pub backup_to: Option<StorageLocation>,
     /// The age at which the newest scheduled backup needs a successor.

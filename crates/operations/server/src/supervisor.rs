@@ -18,7 +18,9 @@ use crate::backups::BackupState;
 use crate::child::SupervisedChild;
 use crate::claim::{ClaimRecord, ClaimState, ClaimedServer};
 use crate::destination::Destination;
+use crate::destination_probe::DestinationProbe;
 use crate::health::{HsmSample, ServerHealth, ServerTask};
+use crate::seal_probe::SealProbe;
 use crate::{ServerSettings, lock};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,7 +39,12 @@ pub(crate) struct ServerSupervisor {
     pub started: Instant,
     /// Its directory, which holds one HSM as a region's holds several.
     pub host_dir: HostDir,
-    pub backup_destination: Destination,
+    pub backup_destination: Arc<Destination>,
+    pub audit_destination: Arc<Destination>,
+    pub destination_probes: [Mutex<DestinationProbe>; 2],
+    pub seal_probe: Mutex<SealProbe>,
+    /// When the probes last ran at a caller's request.
+    pub last_requested_probe: Mutex<Option<Instant>>,
     /// Held for the `strongroom upgrade` that may restart servers.
     pub upgrade_turn: Mutex<()>,
     /// Held while a backup is made.
@@ -59,10 +66,15 @@ pub(crate) struct ServerSupervisor {
 
 impl ServerSupervisor {
     pub(crate) fn new(settings: ServerSettings, shutdown: Sender<ShutdownReason>) -> Result<Self> {
+        let probes = DestinationProbe::both(&settings);
         Ok(Self {
             started: Instant::now(),
             host_dir: HostDir::at(&settings.dir),
-            backup_destination: Destination::new(settings.backup_destination()),
+            backup_destination: Arc::clone(&probes[0].destination),
+            audit_destination: Arc::clone(&probes[1].destination),
+            destination_probes: probes.map(Mutex::new),
+            seal_probe: Mutex::new(SealProbe::new()),
+            last_requested_probe: Mutex::default(),
             upgrade_turn: Mutex::default(),
             backup_turn: Mutex::default(),
             listing_turn: Mutex::default(),

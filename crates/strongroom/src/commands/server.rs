@@ -26,14 +26,17 @@ pub(crate) struct ServerArguments {
     dir: PathBuf,
     #[command(flatten)]
     options: ServerOptions,
-    /// Only check that the seals work and that backups can be written. The server may be running
+    /// Only check that the seals work, and that backups can be stored and read. The server may be running
     #[arg(long)]
     check: bool,
+    /// Only check that the HSM's seal opens, as the server does by --seal-check-every
+    #[arg(long, conflicts_with = "check")]
+    check_seal: bool,
 }
 
 impl ServerArguments {
     pub(crate) fn is_service(&self) -> bool {
-        self.command.is_none() && !self.check
+        self.command.is_none() && !self.check && !self.check_seal
     }
 }
 
@@ -85,11 +88,17 @@ pub(crate) struct ServerOptions {
     /// While you change --seal: the kms, command or pkcs11 seal that the HSM has now
     #[arg(long, value_name = "SEAL")]
     previous_seal: Option<SealSetting>,
+    /// The time between two checks that the seal would still open, or `off`
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = interval_or_off)]
+    seal_check_every: Duration,
 }
 
-pub(crate) fn run(ServerArguments { command, dir, options, check }: ServerArguments) -> Result {
+pub(crate) fn run(
+    ServerArguments { command, dir, options, check, check_seal }: ServerArguments,
+) -> Result {
     match command {
         Some(command) => server_setup::run(command),
+        None if check_seal => strongroom_server::check_seal_opens(&settings(&dir, options)?),
         None if check => strongroom_server::check(&settings(&dir, options)?, &progress()),
         None => strongroom_server::run(settings(&dir, options)?, catch_stop_signals()?),
     }
@@ -109,6 +118,7 @@ pub(super) fn settings(dir: &Path, options: ServerOptions) -> Result<ServerSetti
         zone: options.zone,
         seal: options.seal,
         previous_seal: options.previous_seal,
+        seal_probe_interval: Some(options.seal_check_every).filter(|it| !it.is_zero()),
         backup_to: options.backup_to.map(absolute).transpose()?,
         backup_interval: options.backup_every,
         backups_kept: options.backup_keep.into(),
@@ -161,6 +171,15 @@ fn interval(text: &str) -> Result<Duration, &'static str> {
         .filter(|seconds| *seconds > 0)
         .map(Duration::from_secs)
         .ok_or("expected a number and a unit, as in 30m, 6h or 1d")
+}
+
+/// Zero stands for `off`.
+fn interval_or_off(text: &str) -> Result<Duration, &'static str> {
+    if text == "off" {
+        Ok(Duration::ZERO)
+    } else {
+        interval(text).map_err(|_| "expected off, or a number and a unit, as in 10m or 1h")
+    }
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {

@@ -29,7 +29,9 @@ pub(crate) enum ServerCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Give this machine's HSM a new seal key or another seal, and restart the service
+    /// Give this machine's HSM a new seal key or another seal
+    ///
+    /// A running HSM takes it also if its present seal no longer opens. For another seal, the service is restarted.
     Reseal {
         /// The new seal [default: the present one]
         #[arg(long, value_name = "SEAL")]
@@ -38,13 +40,19 @@ pub(crate) enum ServerCommand {
         #[arg(long, requires = "seal")]
         weaken: bool,
         /// Restart the service even if a check fails, or the cluster loses its majority meanwhile
-        #[arg(long, conflicts_with = "no_restart")]
+        #[arg(long, conflicts_with = "unpackaged")]
         force: bool,
         /// Without the packaged service: only store the request. You then restart the server with this --seal
-        #[arg(long, requires = "seal")]
+        #[arg(long, requires = "seal", group = "unpackaged")]
         no_restart: bool,
-        /// With --no-restart: the server's directory
-        #[arg(long, value_name = "DIR", default_value = SERVICE_DIR, requires = "no_restart")]
+        /// Without the packaged service: seal the running HSM anew. Run it as the server's user, with its variables
+        #[arg(long, requires = "seal", group = "unpackaged")]
+        now: bool,
+        /// With --now: the server's --listen
+        #[arg(long, value_name = "IP[:PORT]", requires = "now")]
+        listen: Option<String>,
+        /// With --no-restart or --now: the server's directory
+        #[arg(long, value_name = "DIR", default_value = SERVICE_DIR, requires = "unpackaged")]
         dir: PathBuf,
     },
 }
@@ -60,12 +68,14 @@ pub(super) fn run(command: ServerCommand) -> Result {
                 .into_iter()
                 .try_for_each(|(name, value)| add_option(&mut request, name, value))?;
         }
-        ServerCommand::Reseal { seal, weaken, force, no_restart, dir } => {
+        ServerCommand::Reseal { seal, weaken, force, no_restart, now, listen, dir } => {
             (request.rotate, request.weaken, request.force) = (true, weaken, force);
-            if no_restart {
+            if no_restart || now {
+                let listen = Vec::from_iter(listen.map(|it| format!("--listen={it}")));
                 let settings =
-                    ServerSettings { seal: seal.unwrap_or_default(), ..parse(&dir, &[])? };
-                return setup::request_reseal(settings, &request, &progress());
+                    ServerSettings { seal: seal.unwrap_or_default(), ..parse(&dir, &listen)? };
+                let reseal = if now { setup::reseal_now } else { setup::request_reseal };
+                return reseal(settings, &request, &progress());
             }
             seal.into_iter()
                 .try_for_each(|seal| add_option(&mut request, "seal".into(), seal.into()))?;

@@ -85,6 +85,10 @@ spec:
         - name: AWS_ENDPOINT_URL_S3
           value: {{ quote . }}
         {{- end }}
+        {{- if .Values.caConfigMap }}
+        - name: AWS_CA_BUNDLE
+          value: /ca/ca.crt
+        {{- end }}
         {{- with .Values.env }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -130,6 +134,12 @@ spec:
         {{- if $backup.existingClaim }}
         - {name: backups, mountPath: /backups}
         {{- end }}
+        {{- if .Values.caConfigMap }}
+        - {name: ca, mountPath: /ca, readOnly: true}
+        {{- end }}
+        {{- with .Values.volumeMounts }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumes:
     - name: token
       secret:
@@ -147,6 +157,15 @@ spec:
     - name: backups
       persistentVolumeClaim:
         claimName: {{ quote . }}
+    {{- end }}
+    {{- with .Values.caConfigMap }}
+    - name: ca
+      configMap:
+        name: {{ quote . }}
+        items: [{key: ca.crt, path: ca.crt}]
+    {{- end }}
+    {{- with .Values.volumes }}
+    {{- toYaml . | nindent 4 }}
     {{- end }}
   {{- $selector := dict "matchLabels" (include "strongroom.selector" . | fromYaml) }}
   {{- $sameNode := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector }}

@@ -110,10 +110,12 @@ impl CredentialProvider {
     ) -> Self {
         let is_configured = configured.is_some();
         let fixed = configured.or_else(|| {
+            // A Kubernetes Secret that was made with `echo` ends with a line feed.
+            let trimmed = |name| env(name).map(|it| zeroize::Zeroizing::new(it).trim().to_owned());
             Some(Credentials {
-                id: env("AWS_ACCESS_KEY_ID")?,
-                secret: env("AWS_SECRET_ACCESS_KEY")?.into(),
-                token: env("AWS_SESSION_TOKEN").map(SecretAccessKey::from),
+                id: trimmed("AWS_ACCESS_KEY_ID")?,
+                secret: trimmed("AWS_SECRET_ACCESS_KEY")?.into(),
+                token: trimmed("AWS_SESSION_TOKEN").map(SecretAccessKey::from),
             })
         });
         let (region, http, is_service) = match fallback {

@@ -28,6 +28,8 @@ use request::{S3Client, S3Request};
 
 /// A larger file is uploaded and downloaded in parts of this size: S3 wants 5 MiB at least.
 const PART_BYTES: u64 = 8 << 20;
+/// Asks S3 to encrypt each new object, which some buckets demand: `AES256`, `aws:kms`, or `aws:kms:KEY`.
+const ENCRYPTION_VARIABLE: &str = "STRONGROOM_S3_ENCRYPTION";
 
 /// A bucket's location and credentials.
 #[derive(Clone, Default, Deserialize)]
@@ -84,6 +86,7 @@ pub struct Bucket {
     client: S3Client,
     name: String,
     prefix: String,
+    encryption_headers: Vec<(String, String)>,
     has_warned_of_versions: AtomicBool,
 }
 
@@ -153,6 +156,7 @@ impl Bucket {
             client,
             name: settings.name.clone(),
             prefix,
+            encryption_headers: encryption_headers(env(ENCRYPTION_VARIABLE).as_deref())?,
             has_warned_of_versions: false.into(),
         })
     }
@@ -196,7 +200,9 @@ impl Bucket {
 
     /// Returns the upload's id.
     fn start_upload(&self, key: &str) -> io::Result<String> {
-        let created = self.client.send(&S3Request::post(key, &[("uploads", "")], b""))?;
+        let created = self.client.send(
+            &S3Request::post(key, &[("uploads", "")], b"").with_headers(&self.encryption_headers),
+        )?;
         xml::element(&created.text(), "UploadId").ok_or_else(|| {
             io::Error::other("cannot start a multipart upload: S3 returned no UploadId")
         })
@@ -232,7 +238,10 @@ impl Bucket {
     /// Uploads a small object, with the names and values of its metadata.
     pub fn write(&self, name: &str, bytes: &[u8], metadata: &[(&str, &str)]) -> io::Result<()> {
         let header = |(name, value): &(&str, &str)| (format!("x-amz-meta-{name}"), (*value).into());
-        let (key, headers) = (self.key(name), Vec::from_iter(metadata.iter().map(header)));
+        let (key, headers) = (
+            self.key(name),
+            Vec::from_iter(metadata.iter().map(header).chain(self.encryption_headers.clone())),
+        );
         self.client.send(&S3Request::put(&key, &[], bytes).with_headers(&headers)).map(drop)
     }
 
@@ -295,21 +304,27 @@ impl Bucket {
 
     /// The objects in a directory: their relative names and sizes.
     pub fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
+        self.list_after(directory, "")
+    }
+
+    /// Those of them whose names sort after this one.
+    pub fn list_after(&self, directory: &str, after: &str) -> io::Result<Vec<(String, u64)>> {
         // The empty name is the prefix itself.
         let directory =
             self.key(&format!("{directory}{}", if directory.is_empty() { "" } else { "/" }));
         let mut found = Vec::new();
-        let mut next = None;
+        let (mut next, start) = (None, format!("{directory}{after}"));
         loop {
             let mut query = vec![("delimiter", "/"), ("list-type", "2"), ("prefix", &*directory)];
             query.extend(next.as_deref().map(|next| ("continuation-token", next)));
+            query.extend((next.is_none() && !after.is_empty()).then_some(("start-after", &*start)));
             let page = self.client.send(&S3Request::get("", &query))?.text();
             for object in xml::elements(&page, "Contents") {
                 let (key, size) = (xml::element(object, "Key"), xml::element(object, "Size"));
                 let name = key.and_then(|key| Some(key.strip_prefix(&directory)?.to_owned()));
                 let size = size.and_then(|size| size.parse().ok());
                 // A directory that somebody has made by hand is an object without a name in it.
-                found.extend(name.filter(|name| !name.is_empty()).zip(size));
+                found.extend(name.filter(|name| name.as_str() > after).zip(size));
             }
             next = xml::element(&page, "NextContinuationToken");
             if next.is_none() {
@@ -320,6 +335,22 @@ impl Bucket {
 
     fn key(&self, name: &str) -> String {
         if self.prefix.is_empty() { name.to_owned() } else { format!("{}/{name}", self.prefix) }
+    }
+}
+
+fn encryption_headers(setting: Option<&str>) -> io::Result<Vec<(String, String)>> {
+    let header =
+        |suffix, value: &str| (format!("x-amz-server-side-encryption{suffix}"), value.to_owned());
+    match setting.map(|it| (it, it.strip_prefix("aws:kms:"))) {
+        None => Ok(Vec::new()),
+        Some((scheme @ ("AES256" | "aws:kms"), _)) => Ok(vec![header("", scheme)]),
+        Some((_, Some(key))) => Ok(vec![header("", "aws:kms"), header("-aws-kms-key-id", key)]),
+        Some((other, None)) => Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            format!(
+                "invalid {ENCRYPTION_VARIABLE} `{other}`: expected AES256, aws:kms or aws:kms:KEY"
+            ),
+        )),
     }
 }
 

@@ -12,8 +12,8 @@ use strongroom_pki::calendar;
 use ureq::Agent;
 use ureq::http::{HeaderName, Request, header};
 
-use super::PART_BYTES;
 use super::address::BucketAddress;
+use super::{ENCRYPTION_VARIABLE, PART_BYTES};
 use crate::credentials::{CredentialProvider, Credentials};
 use crate::encoding::{percent_encode, percent_encode_path};
 use crate::http_client::{HttpSettings, parse_endpoint};
@@ -92,9 +92,37 @@ impl S3Response {
         let element = |name| xml::element(&text, name).unwrap_or_default();
         let message =
             format!("{method} {key}: {status} {} {}", element("Code"), element("Message"));
+        let message = message.trim_end().trim_end_matches('.');
+        let cure =
+            cure(request, status, &element("Code")).map(|it| format!(". {it}")).unwrap_or_default();
         let kind = if status == 404 { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
-        io::Error::new(kind, message.trim_end())
+        io::Error::new(kind, format!("{message}{cure}"))
     }
+}
+
+/// The missing right, or the likely setting. The response to HEAD has no code.
+fn cure(request: &S3Request<'_>, status: u16, code: &str) -> Option<String> {
+    let right = match (request.method, request.key, request.query) {
+        ("GET", "", _) => "s3:ListBucket",
+        ("GET" | "HEAD", ..) => "s3:GetObject",
+        ("DELETE", _, []) => "s3:DeleteObject",
+        ("DELETE", ..) => "s3:AbortMultipartUpload",
+        _ => "s3:PutObject",
+    };
+    Some(match code {
+        "SignatureDoesNotMatch" => "Check the secret access key".to_owned(),
+        "InvalidAccessKeyId" => "Check the access key's id, and the endpoint".to_owned(),
+        "ExpiredToken" | "InvalidToken" => {
+            "Give the process new credentials, or a role that renews them".to_owned()
+        }
+        "RequestTimeTooSkewed" => "Correct this machine's clock".to_owned(),
+        "NoSuchBucket" => "Create the bucket, or check its name and the endpoint".to_owned(),
+        _ if status == 403 && right == "s3:PutObject" => format!(
+            "The credentials need {right} there. If the bucket demands an encryption header, set {ENCRYPTION_VARIABLE} to AES256 or aws:kms"
+        ),
+        _ if status == 403 => format!("The credentials need {right} there"),
+        _ => return None,
+    })
 }
 
 /// A bucket's place and credentials.
@@ -206,7 +234,12 @@ impl BucketLocation {
             Some(body) => self.agent.run(Request::from_parts(head, body)),
             None => self.agent.run(Request::from_parts(head, ())),
         };
-        let response = response.map_err(|e| io::Error::other(format!("{}: {e}", self.origin)))?;
+        let response = response.map_err(|e| {
+            io::Error::other(format!(
+                "{}: {e}. Check the endpoint, and for a private CA set AWS_CA_BUNDLE",
+                self.origin
+            ))
+        })?;
         let (head, body) = response.into_parts();
         let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
         // No object that is read at once is larger than a part; a list has a thousand names.

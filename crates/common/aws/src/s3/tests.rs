@@ -93,7 +93,10 @@ fn what_is_not_there_is_removed_and_a_refusal_names_its_reason() {
     bucket.remove("one").unwrap();
     assert_eq!(bucket.read("one").unwrap_err().kind(), io::ErrorKind::NotFound);
     let message = bucket.read("one").unwrap_err().to_string();
-    assert_eq!(message, "GET of/hsms/one: 403 AccessDenied no & no");
+    assert_eq!(
+        message,
+        "GET of/hsms/one: 403 AccessDenied no & no. The credentials need s3:GetObject there"
+    );
 }
 
 #[test]

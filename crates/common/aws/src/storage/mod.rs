@@ -96,12 +96,15 @@ impl Storage {
         })
     }
 
-    /// Stores a copy of a file, replacing any of that name. In a directory, the copy has the original's mode.
+    /// Stores a copy of a file, replacing any of that name. In a directory, the copy has the original's mode if it can.
     pub fn put(&self, name: &str, file: &Path) -> io::Result<()> {
         match self {
             Self::Directory { path, mode } => replace_durably(&path.join(name), *mode, |partial| {
-                fs::copy(file, partial)?;
-                File::open(partial)
+                let (mut original, mut copy) = (File::open(file)?, create(partial)?);
+                io::copy(&mut original, &mut copy)?;
+                // SMB refuses that to all but the share's owner.
+                let _ = copy.set_permissions(original.metadata()?.permissions());
+                Ok(copy)
             }),
             Self::Bucket(bucket) => bucket.put(name, file),
         }
@@ -111,10 +114,7 @@ impl Storage {
     pub fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         match self {
             Self::Directory { path, mode } => replace_durably(&path.join(name), *mode, |partial| {
-                // A leftover would keep its mode, and may be a link.
-                remove_if_exists(partial)?;
-                let mut file =
-                    File::options().write(true).create_new(true).mode(0o600).open(partial)?;
+                let mut file = create(partial)?;
                 file.write_all(bytes).map(|()| file)
             }),
             Self::Bucket(bucket) => bucket.write(name, bytes, &[]),
@@ -142,9 +142,14 @@ impl Storage {
 
     /// The names and sizes of the files in a subdirectory, in no order. A missing one is empty.
     pub fn list(&self, subdirectory: &str) -> io::Result<Vec<(String, u64)>> {
+        self.list_after(subdirectory, "")
+    }
+
+    /// Those of them whose names sort after this one. The others cost no request.
+    pub fn list_after(&self, subdirectory: &str, after: &str) -> io::Result<Vec<(String, u64)>> {
         match self {
-            Self::Directory { path, .. } => list_directory(&path.join(subdirectory)),
-            Self::Bucket(bucket) => bucket.list(subdirectory),
+            Self::Directory { path, .. } => list_directory(&path.join(subdirectory), after),
+            Self::Bucket(bucket) => bucket.list_after(subdirectory, after),
         }
     }
 
@@ -173,7 +178,14 @@ fn replace_durably(
     File::open(dir)?.sync_all()
 }
 
-fn list_directory(dir: &Path) -> io::Result<Vec<(String, u64)>> {
+fn create(path: &Path) -> io::Result<File> {
+    // A leftover would keep its mode, and may be a link.
+    remove_if_exists(path)
+        .or_else(|error| if path.symlink_metadata().is_ok() { Err(error) } else { Ok(()) })?;
+    File::options().write(true).create_new(true).mode(0o600).open(path)
+}
+
+fn list_directory(dir: &Path, after: &str) -> io::Result<Vec<(String, u64)>> {
     let entries = match dir.read_dir() {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
@@ -182,7 +194,10 @@ fn list_directory(dir: &Path) -> io::Result<Vec<(String, u64)>> {
     for entry in entries {
         let entry = entry?;
         // A file may be deleted meanwhile.
-        if let (Ok(name), Ok(metadata)) = (entry.file_name().into_string(), entry.metadata()) {
+        if let Ok(name) = entry.file_name().into_string()
+            && name.as_str() > after
+            && let Ok(metadata) = entry.metadata()
+        {
             found.push((name, metadata.len()));
         }
     }

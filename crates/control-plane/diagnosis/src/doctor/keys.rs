@@ -89,7 +89,9 @@ fn log_in(
             CKR_PIN_INCORRECT => {
                 "check user, password and CLOUDHSM_ROLE; after 5 failures an admin has to set another password"
             }
-            CKR_PIN_LOCKED => "an admin sets another password: `cloudhsm-cli user change-password`",
+            CKR_PIN_LOCKED => {
+                "an admin sets another password: `cloudhsm-cli user change-password --keep-previous none`"
+            }
             _ => "see the HSM's message",
         };
         return report.add(Finding::failed("login", format!("{user}: {error}"), remedy));

@@ -4,8 +4,10 @@ use std::path::Path;
 
 use strongroom_client::config::{ClusterConfig, Config, ConnectTarget};
 use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::certificates::expiry;
 use strongroom_provisioner::directory::{ClusterDir, clusters};
+use strongroom_provisioner::driver::ServerClient;
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Error, Result, driver};
 use strongroom_region::api::RegionApi;
@@ -70,6 +72,13 @@ pub(crate) fn check_hsms(
     let mut clusters =
         regions.flat_map(|cluster_dir| clusters::all(&cluster_dir).unwrap_or_default());
     let Some((cluster_dir, description)) = clusters.find(is_configured) else { return };
+    // An older server refuses this, and one that is down shows in its status.
+    let probe = |hsm: &HsmDescription| {
+        ServerClient::of(&cluster_dir, hsm)
+            .map(|it| it.open()?.call(&ServerRequest::Probe))
+            .transpose()
+    };
+    driver::in_parallel(&description.staying(), probe);
     let statuses = driver::statuses(&cluster_dir, &description.staying());
     if let Some(status) = statuses.iter().flatten().max_by_key(|status| status.log_index) {
         if let Some(problem) = crate::backups::returned_servers(&cluster_dir, status) {

@@ -52,7 +52,7 @@ pub enum BackupError {
         own: &'static str,
     },
     /// The backup was damaged or altered.
-    #[error("this backup is damaged: {0}. Fetch it again from your storage")]
+    #[error("this backup is damaged: {0}. Copy it again, or use an earlier one")]
     Damaged(&'static str),
     /// This HSM has no key that opens the backup.
     #[error("{0}")]

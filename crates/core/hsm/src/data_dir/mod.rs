@@ -29,7 +29,7 @@ pub const SOCKET_POINTER_FILE: &str = "socket";
 /// Holds a [`ResealRequest`](crate::ResealRequest).
 pub const RESEAL_REQUEST_FILE: &str = "reseal";
 /// The key of seal `file`.
-pub(crate) const SEAL_KEY_FILE: &str = "seal.key";
+pub const SEAL_KEY_FILE: &str = "seal.key";
 
 /// The second cure for a directory that is not ours alone.
 const FOR_TESTS: &str =

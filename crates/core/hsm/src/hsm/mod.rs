@@ -61,7 +61,8 @@ pub(crate) struct Hsm {
     pub(crate) unlocked_memory: OnceLock<Problem>,
     pub(crate) secrets: Arc<RootSecrets>,
     pub(crate) device: Option<Device>,
-    pub(crate) seal: crate::DiskProtection,
+    /// `strongroom server reseal` changes it.
+    pub(crate) seal: Arc<Mutex<crate::DiskProtection>>,
     pub(crate) stop: StopHandle,
     pub(crate) started: Instant,
     pub(crate) runtime: Handle,
@@ -154,7 +155,7 @@ impl Hsm {
             unlocked_memory: OnceLock::new(),
             secrets,
             device,
-            seal,
+            seal: Arc::new(Mutex::new(seal)),
             stop,
             started,
             runtime,
@@ -413,7 +414,7 @@ impl Hsm {
             node: Arc::clone(node),
             ownership: ownership.clone(),
             audit: Arc::clone(&audit),
-            seal: self.seal.name(),
+            seal: Arc::clone(&self.seal),
             is_supervised: self.is_supervised(),
         };
         let options = Options {

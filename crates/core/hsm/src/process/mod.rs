@@ -184,7 +184,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     let tamper_input = tamper_input.transpose()?;
     tracing::info!(
         hsm = hsm.secrets.hsm_id,
-        seal = hsm.seal.kind.name(),
+        seal = crate::lock(&hsm.seal).kind.name(),
         "serving after {} ms; software, not FIPS-validated",
         started.elapsed().as_millis()
     );

@@ -110,6 +110,7 @@ impl AdminService {
                 let member = member()?;
                 owner_requests::reset_gateway_user(hsm, (&member, service(&member)?), &request)?
             }
+            AdminOperation::Reseal(request) => supervision::reseal(hsm, request)?,
             AdminOperation::ListAccess(_) => {
                 reply.access = Some(owner_requests::list_access(hsm, &*member()?)?)
             }

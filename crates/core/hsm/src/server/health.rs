@@ -63,6 +63,24 @@ pub(crate) fn problems(
     found.into_iter().flatten().collect()
 }
 
+/// The problem of an HSM without a majority, which uses keys for so much longer.
+pub(crate) fn cut_off(hsm_id: &str, seconds_left: u64) -> Problem {
+    let (severity, effect) = match seconds_left {
+        0 => (
+            Severity::Outage,
+            "refuses all key operations: the time of the cut-off policy is over".to_owned(),
+        ),
+        _ => (
+            Severity::Warning,
+            format!("stops using keys in {} min, by the cut-off policy", seconds_left.div_ceil(60)),
+        ),
+    };
+    let message = format!(
+        "{hsm_id} has no majority, and {effect}. Start the other HSMs, or open port 2225 between them"
+    );
+    Problem::new(ProblemKind::CutOff, message).with_severity(severity)
+}
+
 /// A problem if an HSM's typical write is slow.
 pub(crate) fn slow_disk(hsm_id: &str, write_time: Duration) -> Option<Problem> {
     let message = format!(
@@ -92,7 +110,7 @@ fn locked_users(state: &State, role: Role) -> Option<Problem> {
     let locked = state.users().filter(|user| user.role == role && user.is_locked());
     let names = listed(locked.map(|user| user.name.clone()))?;
     let unlock = "run `strongroom unlock NAME --sign-with customerCA.key`";
-    let new_password = "have an admin set a new password with `cloudhsm-cli user change-password`";
+    let new_password = "have an admin set a new password with `cloudhsm-cli user change-password --keep-previous none`";
     let (kind, title, cure) = match role {
         Role::Admin => (ProblemKind::AdminLocked, "admin", unlock),
         Role::Auditor => (ProblemKind::AuditorLocked, "auditor", new_password),

@@ -31,10 +31,12 @@ const ONE_HSM: &str = "one HSM only: its keys are lost with it";
 
 /// The HSM's status, with a digest of its state on request.
 pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
+    let seal = crate::lock(&hsm.seal).clone();
     let mut reply = StatusReply {
         hsm_id: hsm.secrets.hsm_id.clone(),
-        seal: hsm.seal.kind.name().to_owned(),
-        disk_protection: hsm.seal.name().to_owned(),
+        seal_dependency: seal.dependency.clone(),
+        seal: seal.kind.name().to_owned(),
+        disk_protection: seal.name().to_owned(),
         process_id: u64::from(std::process::id()),
         uptime_seconds: hsm.started.elapsed().as_secs(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -51,8 +53,8 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
     }
     let server = hsm.device.as_ref().map(|it| &it.location.name).filter(|name| !name.is_empty());
     let seal_problems = [
-        hsm.seal.weakness(server.unwrap_or(&hsm.secrets.hsm_id)),
-        server.and_then(|name| hsm.seal.former_exposure(name)),
+        seal.weakness(server.unwrap_or(&hsm.secrets.hsm_id)),
+        server.and_then(|name| seal.former_exposure(name)),
     ];
     for problem in seal_problems.into_iter().flatten() {
         reply.warn(problem.kind(), problem.message);
@@ -130,6 +132,13 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.locked_admins = unlock::locked_admins(&state);
     if let Some(service) = &member.service {
         reply.problems = health::problems(hsm, service, &state, audit_bytes);
+        if let MajorityContact::CutOff { for_ } = node.contact {
+            let allowed = Some(state.cut_off_seconds()).filter(|it| *it != u64::MAX);
+            reply.serving_seconds_left = allowed.map(|it| it.saturating_sub(for_.as_secs()));
+            reply.problems.extend(
+                reply.serving_seconds_left.map(|it| health::cut_off(&hsm.secrets.hsm_id, it)),
+            );
+        }
         reply.problems.extend(service.engine.issuer_problems(&state));
         reply.problems.extend(reply.ownership.iter().flat_map(|it| earlier_access(&state, it)));
     }

@@ -9,8 +9,10 @@ use strongroom_wire::message::Request;
 use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::supervision::{
     ADMIN_PASSWORD_INFO, Activate, GATEWAY_PASSWORD_INFO, OpenGatewayPassword, OwnAuditLog,
+    RESEAL_INFO, Reseal,
 };
 
+use crate::data_dir::seal;
 use crate::hsm::{ClientComponents, Hsm, Member};
 use crate::net::request_loop::MALFORMED_REQUEST;
 use crate::server::refusal::{AdminRefusal, AdminResult};
@@ -26,6 +28,14 @@ pub(super) fn activate(
     member.node.state().read().authorise(&Principal::System, &Action::Activate)?;
     let verifier = service.engine.verifier_for_supervisor(password.as_bytes())?;
     propose(&*member.node, Command::ActivateCluster { verifier })?;
+    Ok(())
+}
+
+/// Seals this HSM's secrets anew.
+pub(super) fn reseal(hsm: &Hsm, request: Reseal) -> AdminResult {
+    let secret = open(hsm, RESEAL_INFO, &request.sealed_secret)?;
+    let mut protection = crate::lock(&hsm.seal);
+    *protection = seal::reseal::reseal(hsm.path(), &hsm.secrets, &protection, request, secret)?;
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! The engine's host: members, certificates, and the audit log on disk.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use strongroom_cluster::{MemberRole, Node};
 use strongroom_engine::{AuditLogStatus, EngineEnvironment, RaftStatus};
@@ -16,7 +16,7 @@ pub(crate) struct EngineHost {
     pub(crate) node: Arc<Node>,
     pub(crate) ownership: OwnerCertificateHandler,
     pub(crate) audit: Arc<AuditLog>,
-    pub(crate) seal: &'static str,
+    pub(crate) seal: Arc<Mutex<crate::DiskProtection>>,
     pub(crate) is_supervised: bool,
 }
 
@@ -49,7 +49,7 @@ impl EngineEnvironment for EngineHost {
     }
 
     fn seal(&self) -> &'static str {
-        self.seal
+        crate::lock(&self.seal).name()
     }
 
     fn is_supervised(&self) -> bool {

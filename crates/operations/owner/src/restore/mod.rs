@@ -262,7 +262,8 @@ impl RestoreCommand<'_> {
         if kit.is_none() && source.header.kit && !settings.new_kit {
             return Err(crate::kit_files::missing(&self.cluster.kit_file));
         }
-        let file_key = source.key(kit, settings)?;
+        let file_key =
+            source.key(kit, settings).map_err(|it| source.with_earlier_backup(it, settings))?;
         let is_under_kit = kit.is_some_and(|kit| source.is_under(kit));
         if let Some(session) = successor {
             self.check_old_cluster(session, &source)?;

@@ -72,6 +72,32 @@ pub(super) fn find(place: &StorageLocation, cluster_id: Option<&str>) -> Result<
     }
 }
 
+/// The cure for a damaged backup of this destination: the one before it in its cluster, if there is one.
+pub(super) fn earlier_backup_cure(place: &StorageLocation, damaged: &str) -> Option<String> {
+    let (directory, name) = damaged.rsplit_once('/')?;
+    let (damaged, cluster_id) = (
+        BackupName::parse(name)?,
+        directory.rsplit('/').next().filter(|it| it.starts_with("cluster-")),
+    );
+    let (root, _, directories) = directories(place, cluster_id);
+    let (storage, mut earlier) = (Storage::open(&root).ok()?, Vec::new());
+    for directory in directories {
+        let names = storage
+            .list(&directory)
+            .ok()?
+            .into_iter()
+            .filter_map(|(name, _)| BackupName::parse(&name));
+        let names = names.filter(|it| it.lineage() == damaged.lineage() && *it < damaged);
+        earlier.extend(names.map(|it| (it, directory.clone())));
+    }
+    let (name, directory) = earlier.into_iter().max()?;
+    Some(format!(
+        "The backup before it is from {}, and lacks the changes since. To restore it, repeat this command with {} in place of {place}",
+        calendar::extended_time(name.time_ms / 1000),
+        root.join(format!("{directory}/{}", name.text).trim_start_matches('/')),
+    ))
+}
+
 /// The destination, the cluster, and the directories to list.
 fn directories<'a>(
     place: &'a StorageLocation,
@@ -140,10 +166,15 @@ fn read_candidates(
             }
             // Old files may be in cold storage.
             Err(_) if name.is_some_and(is_older) => {}
-            Err(e) => bail!(
-                "cannot read {}, which may be the newest backup: {e}. To do without it, name another file",
-                root.join(&path)
-            ),
+            Err(e) => {
+                let file = root.join(&path).to_string();
+                let cure = earlier_backup_cure(root, &file)
+                    .map(|it| format!("\n{it}"))
+                    .unwrap_or_default();
+                bail!(
+                    "cannot read {file}, which may be the newest backup: {e}. To do without it, name another file{cure}"
+                )
+            }
         }
     }
     Ok(candidates)

@@ -11,6 +11,7 @@ use strongroom_pki::Certificate;
 use strongroom_provisioner::backup_files::EXTENSION;
 use strongroom_provisioner::directory::{OwnerDir, create_private_dir};
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates, usage};
+use strongroom_wire::refusal::RefusalKind;
 use tempfile::TempDir;
 
 use super::{RestoreSettings, newest};
@@ -75,6 +76,22 @@ impl SourceBackup {
             _scratch: scratch,
             ..Self::read(&file, location.to_string(), settings)?
         })
+    }
+
+    /// If this is a destination's newest backup and is damaged, adds the earlier one to the error.
+    pub(super) fn with_earlier_backup(&self, error: Error, settings: &RestoreSettings) -> Error {
+        let is_damaged =
+            self.fetch_lock.is_some() && error.refusal_kind() == RefusalKind::InvalidBackup;
+        match is_damaged
+            .then(|| newest::earlier_backup_cure(&settings.canonical_source(), &self.name))
+            .flatten()
+        {
+            Some(cure) => Error::Refusing(
+                RefusalKind::InvalidBackup,
+                format!("{}: {error}\n{cure}", self.name),
+            ),
+            None => error,
+        }
     }
 
     /// Deletes the directory's copy. After a failure it stays, because key holders need its shares.

@@ -64,7 +64,10 @@ pub(super) fn run(
         check_shares(owner_dir, &server, &source.file)?;
     }
     let mut transfer = BackupTransfer { file_key: file_key.as_ref(), ..BackupTransfer::default() };
-    let contents = server.connect()?.transfer_backup(&source.file, &transfer)?;
+    let contents = server
+        .connect()?
+        .transfer_backup(&source.file, &transfer)
+        .map_err(|it| source.with_earlier_backup(it, settings))?;
 
     // The header's owner is the one that was expected, but only the contents are authentic.
     let verified =

@@ -7,7 +7,7 @@ use strongroom_wire::message::{Operation, Outcome, Reply, Request};
 use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::supervision::{
     ADMIN_PASSWORD_INFO, Activate, DueIssuers, FetchedIssuerKeys, IssuerSource,
-    OpenGatewayPassword, OwnAuditLog,
+    OpenGatewayPassword, OwnAuditLog, RESEAL_INFO, Reseal,
 };
 use zeroize::Zeroizing;
 
@@ -37,6 +37,12 @@ impl AdminClient {
     pub fn activate(&mut self, password: &[u8]) -> Result {
         let sealed_password = self.seal_to_hsm(ADMIN_PASSWORD_INFO, password)?;
         self.call(AdminOperation::Activate(Activate { sealed_password })).map(drop)
+    }
+
+    /// Has the HSM seal its secrets anew, under this key or passphrase.
+    pub fn reseal(&mut self, request: Reseal, secret: &[u8]) -> Result {
+        let sealed_secret = self.seal_to_hsm(RESEAL_INFO, secret)?;
+        self.call(AdminOperation::Reseal(Reseal { sealed_secret, ..request })).map(drop)
     }
 
     /// Runs an operation on the HSM's own audit log.

@@ -15,6 +15,10 @@ use zeroize::Zeroizing;
 
 /// The size of the kernel's buffer.
 const FRAME_BYTES_MAX: usize = 4096;
+/// A tag, the size and the code.
+const HEADER_BYTES: usize = 10;
+/// The kernel's resource manager marks its own codes with this layer.
+const KERNEL_LAYER: u32 = 11;
 /// A TPM tests an algorithm at its first use, and asks the caller to retry meanwhile.
 const RETRIES_MAX: u32 = 50;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -93,6 +97,12 @@ impl TpmDevice {
         loop {
             self.file.write_all(frame)?;
             let response = self.receive()?;
+            let number = TpmReader(&response[HEADER_BYTES - 4..]).number()?;
+            if number >> 16 == KERNEL_LAYER {
+                return Err(TpmFailure::Other(format!(
+                    "the kernel refused {command} with {number:#X}: the TPM does not list that command. Update its firmware, or choose another seal"
+                )));
+            }
             let (code, body) = split_response(&response)?;
             match code.base() {
                 TpmRcBase::Success => return Ok(body.to_vec().into()),
@@ -109,7 +119,11 @@ impl TpmDevice {
     /// Older kernels discard what the first read leaves, so each read offers the whole buffer.
     fn receive(&mut self) -> io::Result<Vec<u8>> {
         let (mut response, mut length) = (vec![0; FRAME_BYTES_MAX], 0);
-        while TpmResponse::cast(&response[..length]).is_err() {
+        // By its header alone, since the parser refuses codes that it does not know.
+        let size = |response: &[u8]| {
+            response[2..].first_chunk().map_or(0, |it| u32::from_be_bytes(*it) as usize)
+        };
+        while length < HEADER_BYTES || length < size(&response).min(FRAME_BYTES_MAX) {
             match self.file.read(&mut response[length..])? {
                 0 => {
                     return Err(io::Error::new(

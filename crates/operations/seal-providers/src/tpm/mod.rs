@@ -27,6 +27,7 @@ use super::{absolute_path, parameters};
 /// The first TPM 2.0, through the kernel's resource manager.
 pub const DEFAULT_DEVICE: &str = "/dev/tpmrm0";
 const PCR_COUNT: u32 = 24;
+const ATTEMPTS_MAX: usize = 20;
 
 /// `tpm`, or `tpm:pcrs=7+11,device=/dev/tpmrm1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,16 +62,31 @@ impl FromStr for TpmSetting {
     }
 }
 
+impl TpmSetting {
+    /// A policy session fails if any PCR is extended meanwhile, as IMA does for each new file. So that is retried.
+    fn run<T>(
+        &self,
+        work: impl Fn(&mut TpmDevice) -> Result<T, TpmFailure>,
+    ) -> Result<T, TpmFailure> {
+        let attempt = || work(&mut TpmDevice::open(&self.device)?);
+        let is_final = |result: &Result<T, TpmFailure>| {
+            result.as_ref().err().and_then(TpmFailure::code) != Some(TpmRcBase::PcrChanged)
+        };
+        std::iter::repeat_with(attempt)
+            .take(ATTEMPTS_MAX - 1)
+            .find(is_final)
+            .unwrap_or_else(attempt)
+    }
+}
+
 impl KeyWrapper for TpmSetting {
     fn wrap(&self, key: &SecretBytes) -> Result<Vec<u8>, String> {
-        TpmDevice::open(&self.device)
-            .and_then(|mut tpm| seal(&mut tpm, self.pcrs, key))
-            .map_err(|e| e.to_string())
+        self.run(|tpm| seal(tpm, self.pcrs, key)).map_err(|e| e.to_string())
     }
 
     fn unwrap(&self, wrapped: &[u8]) -> Result<SecretBytes, String> {
         let object = SealedObject::decode(wrapped).map_err(|_| "the sealed file is damaged")?;
-        TpmDevice::open(&self.device).and_then(|mut tpm| unseal(&mut tpm, &object)).map_err(|error| {
+        self.run(|tpm| unseal(tpm, &object)).map_err(|error| {
             match error.code() {
                 Some(TpmRcBase::PolicyFail) => format!(
                     "a PCR has changed since the HSM was sealed (pcrs={}): boot the earlier firmware, kernel and Secure \

@@ -35,6 +35,7 @@ impl StorageKey {
                     "its owner hierarchy has a password: remove it with `tpm2_changeauth -c owner -p PASSWORD`"
                 }
                 Some(TpmRcBase::Hierarchy) => "its storage hierarchy is disabled: enable it in the firmware's settings",
+                Some(TpmRcBase::Type | TpmRcBase::Asymmetric | TpmRcBase::Curve) => "it has no P-256 keys, which this seal needs: choose another seal",
                 _ => return error,
             };
             TpmFailure::Other(problem.to_owned())

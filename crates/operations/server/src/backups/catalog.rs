@@ -11,6 +11,8 @@ use strongroom_wire::backup::{BackupPosition, LineageOrigin};
 
 /// So that a command can still fetch the one that it has just listed.
 const CHANGE_BACKUPS_KEPT: usize = 3;
+/// In [`BackupCatalog::unread`]: this server is storing it, or has failed to read it back.
+pub(super) const NOT_READ_BACK: u64 = u64::MAX;
 
 #[derive(Default)]
 pub(super) struct BackupCatalog {
@@ -27,6 +29,8 @@ pub(super) struct BackupCatalog {
     /// The backups that were there at this server's start. Its disk may have been set back since they were made, and
     /// then has other changes under the same indexes.
     pub from_before_start: BTreeSet<BackupName>,
+    /// The files that don't count, because this server has not read them. Each with the size from which on it tries.
+    pub unread: BTreeMap<BackupName, u64>,
 }
 
 impl BackupCatalog {
@@ -35,9 +39,59 @@ impl BackupCatalog {
         self.files.iter().filter(|(name, _)| self.is_own(name)).map(|(name, bytes)| (name, *bytes))
     }
 
+    /// Those of them that count.
+    pub(super) fn readable(&self) -> impl DoubleEndedIterator<Item = (&BackupName, u64)> {
+        self.own().filter(|(name, _)| !self.unread.contains_key(name))
+    }
+
+    /// Takes a sorted listing before it replaces `files`. Returns the newest files whose headers are yet to be read.
+    pub(super) fn note_unread(
+        &mut self,
+        listed: &[(BackupName, u64)],
+        count: usize,
+    ) -> Vec<BackupName> {
+        let mut due = Vec::new();
+        for (name, bytes) in
+            listed.iter().rev().filter(|(name, _)| name.lineage() == self.position.lineage)
+        {
+            let known = self.files.get(name).copied();
+            // A whole backup only grows, while somebody copies it here.
+            if known.is_some_and(|it| it > *bytes)
+                || (known != Some(*bytes) && (due.len() < count || !self.files.is_empty()))
+            {
+                let least = self.unread.entry(name.clone()).or_default();
+                *least = known.unwrap_or(0).max(*least);
+            }
+            if due.len() < count && self.unread.get(name).is_some_and(|least| least <= bytes) {
+                due.push(name.clone());
+            }
+        }
+        due
+    }
+
+    /// Forgets the files that are gone. One that is being stored may not be listed yet.
+    pub(super) fn forget_unread(&mut self, is_gone: impl Fn(&BackupName) -> bool) {
+        self.unread.retain(|name, least| *least == NOT_READ_BACK || !is_gone(name));
+    }
+
+    /// A backup that this server has failed to read back, and that would otherwise make a new one of this kind needless.
+    pub(super) fn current_not_read_back(
+        &self,
+        kind: BackupKind,
+        interval: Duration,
+        now: u64,
+    ) -> Option<BackupName> {
+        let is_current = |name: &BackupName| match kind {
+            BackupKind::Change => name.position >= Some(self.position),
+            _ => name.kind == kind && (name.time_ms / 1000).abs_diff(now) < interval.as_secs(),
+        };
+        let mut failed = self.unread.iter().rev().filter(|(_, least)| **least == NOT_READ_BACK);
+        failed.find(|(name, _)| is_current(name)).map(|(name, _)| name.clone())
+    }
+
     /// The position up to which a backup is known to have all of this HSM's changes.
     pub(super) fn saved_position(&self) -> Option<BackupPosition> {
-        let proven = self.own().rev().filter(|(name, bytes)| {
+        let proven = self.readable().rev().filter(|(name, bytes)| {
             *bytes > 0
                 && self.members.contains(&name.hsm_id)
                 && !self.from_before_start.contains(name)
@@ -58,7 +112,8 @@ impl BackupCatalog {
     /// Whether a scheduled backup is younger than this. One from the future must not hold up all others.
     pub(super) fn has_scheduled_within(&self, age: Duration, now: u64) -> bool {
         self.of_kind(BackupKind::Scheduled).any(|name| {
-            name.position.is_none_or(|it| it.fence == self.position.fence)
+            !self.unread.contains_key(name)
+                && name.position.is_none_or(|it| it.fence == self.position.fence)
                 && (name.time_ms / 1000).abs_diff(now) < age.as_secs()
         })
     }

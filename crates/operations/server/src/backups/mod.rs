@@ -2,12 +2,13 @@
 //!
 //! Other clusters with the same id may share the destination. It must never delete, count or list their files.
 //!
-//! `schedule` decides when. This module does the work, through `store` and `scratch`. `state` holds what is known:
+//! `schedule` decides when. This module does the work, through `store`, `listing` and `scratch`. `state` holds what is known:
 //! the `catalog` of the destination, the `exposure` and the `budget`.
 
 mod budget;
 mod catalog;
 mod exposure;
+mod listing;
 mod schedule;
 mod scratch;
 mod state;
@@ -15,6 +16,7 @@ mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::path::Path;
 
 use strongroom_hsm::describe_backup;
 use strongroom_pki::calendar;
@@ -24,6 +26,7 @@ use strongroom_provisioner::{Error, Result, usage};
 use strongroom_wire::backup::MakeBackup;
 use strongroom_wire::refusal::RefusalKind;
 
+use self::catalog::NOT_READ_BACK;
 pub(crate) use self::schedule::BackupSchedule;
 pub(crate) use self::scratch::{SCRATCH_DIR, clear_scratch_dir};
 use self::scratch::{ScratchFile, are_equal};
@@ -32,9 +35,6 @@ use self::store::BackupStore;
 use crate::claim::ClaimedServer;
 use crate::lock;
 use crate::supervisor::ServerSupervisor;
-
-/// Each one is part of every status.
-const DIVERGED_MAX: usize = 8;
 
 /// The backups of a claimed server's cluster.
 pub(crate) struct ClusterBackups<'a> {
@@ -54,7 +54,7 @@ impl<'a> ClusterBackups<'a> {
 
     /// This cluster's backups, by name.
     pub(crate) fn list(&self) -> Result<Vec<StoredBackup>> {
-        self.refresh()?;
+        self.refresh_all()?;
         let state = lock(&self.server.backups);
         let mut listed: Vec<_> =
             state.catalog.own().map(|(name, bytes)| self.store.describe(name, bytes)).collect();
@@ -66,7 +66,7 @@ impl<'a> ClusterBackups<'a> {
     pub(crate) fn create(&self) -> Result<StoredBackup> {
         let _turn = lock(&self.server.backup_turn);
         // If the destination is at fault, the write's error has the cure.
-        let listed = self.refresh();
+        let listed = self.refresh(None);
         let kind = listed.map_or(BackupKind::Manual, |()| {
             lock(&self.server.backups).requested_kind(&self.server.settings)
         });
@@ -87,20 +87,20 @@ impl<'a> ClusterBackups<'a> {
     /// Lists the destination for a `status`, unless a listing hangs. The schedule reports failures.
     pub(crate) fn refresh_unless_busy(&self) {
         if self.server.listing_turn.try_lock().is_ok() {
-            let _ = self.refresh();
+            let _ = self.refresh(None);
         }
     }
 
     /// The servers in the newest backup of each lineage.
     pub(crate) fn servers_of_all_lineages(&self) -> Result<Vec<String>> {
         let mut files =
-            [self.store.list(BackupKind::Scheduled)?, self.store.list(BackupKind::Change)?]
+            [self.store.list(BackupKind::Scheduled, "")?, self.store.list(BackupKind::Change, "")?]
                 .concat();
         files.sort();
         let newest: BTreeMap<_, _> = files.iter().map(|(name, _)| (name.lineage(), name)).collect();
         let mut servers = BTreeSet::new();
         for name in newest.into_values() {
-            servers.extend(self.store.describe_diverged(name)?.servers);
+            servers.extend(self.store.describe_diverged(name).servers);
         }
         Ok(servers.into_iter().collect())
     }
@@ -122,10 +122,10 @@ impl<'a> ClusterBackups<'a> {
     /// Another server may have been faster, so it looks first. The caller holds `backup_turn`.
     fn save_changes_if(&self, is_due: impl Fn() -> bool) -> Result {
         if is_due() {
-            self.refresh_changes()?;
+            self.refresh_changes(None)?;
         }
         if is_due() {
-            self.store_new(BackupKind::Change)?;
+            self.store_due(BackupKind::Change)?;
         }
         Ok(())
     }
@@ -133,7 +133,7 @@ impl<'a> ClusterBackups<'a> {
     /// Changes what this cluster's servers remember at the destination.
     pub(crate) fn edit_notes(&self, edit: impl FnOnce(&mut LineageNotes)) -> Result {
         self.store.edit_notes(self.lineage(), edit)?;
-        self.refresh()
+        self.refresh(None)
     }
 
     /// A request may come before the first sample of an HSM that has just joined.
@@ -147,49 +147,10 @@ impl<'a> ClusterBackups<'a> {
         lock(&self.server.backups).catalog.position.lineage
     }
 
-    /// Lists the whole destination.
-    fn refresh(&self) -> Result {
-        let ServerSupervisor { settings, backups, backup_destination, .. } = self.server;
-        let (lineage, _turn) = (self.lineage(), lock(&self.server.listing_turn));
-        let is_on_data_file_system = backup_destination.is_on_file_system_of(&settings.dir);
-        let scheduled = self.store.list(BackupKind::Scheduled)?;
-        // Scheduled backups must go on if only that directory fails. A backup after a change reports it.
-        let (changes, notes) = (self.store.list(BackupKind::Change), self.store.notes(lineage));
-        let foreign = {
-            let mut state = lock(backups);
-            state.is_on_data_file_system = is_on_data_file_system;
-            if let Ok(notes) = notes {
-                state.catalog.notes = notes;
-            }
-            state.set_scheduled(scheduled, settings);
-            state.set_changes(changes.unwrap_or_default(), settings);
-            let foreign = state.new_foreign_hsms();
-            state.catalog.notes.foreign_hsms.extend(foreign.clone());
-            foreign
-        };
-        if !foreign.is_empty() {
-            self.store.edit_notes(lineage, |notes| notes.foreign_hsms.extend(foreign))?;
-        }
-        let diverged = lock(backups).catalog.diverged(calendar::now());
-        let diverged =
-            diverged.iter().take(DIVERGED_MAX).map(|name| self.store.describe_diverged(name));
-        let diverged = diverged.collect::<Result<_>>()?;
-        lock(backups).diverged = diverged;
-        Ok(())
-    }
-
-    /// Lists only the backups after changes, which are few.
-    fn refresh_changes(&self) -> Result {
-        let _turn = lock(&self.server.listing_turn);
-        let listed = self.store.list(BackupKind::Change)?;
-        lock(&self.server.backups).set_changes(listed, &self.server.settings);
-        Ok(())
-    }
-
     /// Makes a backup, stores it and reads it back. Only then does it delete old ones. The caller holds `backup_turn`.
     fn store_new(&self, kind: BackupKind) -> Result<StoredBackup> {
         let (server, claim) = (self.server, self.claimed.claim());
-        let (made, read_back) = (ScratchFile::new(server)?, ScratchFile::new(server)?);
+        let made = ScratchFile::new(server)?;
         let mut earlier = lock(&server.backups).catalog.of_members();
         let request = MakeBackup { fleet: false, kit_key: claim.backup_key.clone() };
         server.connect(self.claimed)?.back_up_for(&made.0, request)?;
@@ -199,18 +160,7 @@ impl<'a> ClusterBackups<'a> {
         })?;
         let name =
             BackupName::new(header.made_ms, &claim.hsm_id, (position, header.last_change), kind);
-        self.store.put(&name, &made.0)?;
-        self.store.get(&name, &read_back.0)?;
-        let stored =
-            self.store.describe(&name, made.0.metadata().map_err(Error::file(&made.0))?.len());
-        if !are_equal(&made.0, &read_back.0).map_err(Error::file(&made.0))? {
-            self.store.remove(&name)?;
-            let message = format!(
-                "{} read back differently than it was written: check that storage",
-                stored.location
-            );
-            return Err(Error::Refusing(RefusalKind::Storage, message));
-        }
+        let stored = self.put_and_read_back(&name, &made.0)?;
         lock(&server.backups).advance_to(position);
         // A backup has all that was committed before it began, unless the cluster's disks were set back.
         earlier.retain(|it| it.position > name.position && it.lineage() == position.lineage);
@@ -220,13 +170,52 @@ impl<'a> ClusterBackups<'a> {
             })?;
         }
         if kind == BackupKind::Change {
-            self.refresh_changes()?;
+            self.refresh_changes(Some(&name))?;
         } else {
             tracing::info!("backup stored as {}", stored.location);
-            self.refresh()?;
+            self.refresh(Some(&name))?;
         }
         self.delete_expired(&name);
         Ok(stored)
+    }
+
+    /// Until this has succeeded, a listing that has the file does not count it.
+    fn put_and_read_back(&self, name: &BackupName, file: &Path) -> Result<StoredBackup> {
+        let (backups, copy) = (&self.server.backups, ScratchFile::new(self.server)?);
+        let stored = self.store.describe(name, file.metadata().map_err(Error::file(file))?.len());
+        lock(backups).catalog.unread.insert(name.clone(), NOT_READ_BACK);
+        if let Err(error) = self.store.put(name, file) {
+            // It may arrive all the same, and then counts like another server's.
+            lock(backups).catalog.unread.remove(name);
+            return Err(error);
+        }
+        // A file that this server may not read stays: the owner may still restore from it.
+        self.store.get(name, &copy.0)?;
+        let is_intact = are_equal(file, &copy.0).map_err(Error::file(file))?;
+        // Other servers would count a damaged one.
+        if is_intact || self.store.remove(name).is_ok() {
+            lock(backups).catalog.unread.remove(name);
+        }
+        if !is_intact {
+            let message = format!(
+                "{} read back differently than it was written: check that storage",
+                stored.location
+            );
+            return Err(Error::Refusing(RefusalKind::Storage, message));
+        }
+        Ok(stored)
+    }
+
+    /// Stores a backup that is due, unless the last one was as good and still can't be read. Retries would fill the storage.
+    fn store_due(&self, kind: BackupKind) -> Result {
+        let interval = self.server.settings.backup_interval;
+        let last = lock(&self.server.backups).catalog.current_not_read_back(
+            kind,
+            interval,
+            calendar::now(),
+        );
+        last.iter().try_for_each(|name| self.store.check_not_refused(name))?;
+        self.store_new(kind).map(drop)
     }
 
     fn delete_expired(&self, new: &BackupName) {
@@ -234,14 +223,9 @@ impl<'a> ClusterBackups<'a> {
             lock(&self.server.backups).catalog.expired(new, self.server.settings.backups_kept);
         // The new backup's own header is the last word on which cluster this is.
         expired.retain(|old| old.lineage() == new.lineage());
-        let deleted = expired.iter().try_for_each(|old| self.store.remove(old));
-        let was_failing = std::mem::replace(
-            &mut lock(&self.server.backups).is_deletion_failing,
-            deleted.is_err(),
-        );
-        // A bucket may forbid deletion on purpose.
-        if let (Err(e), false) = (deleted, was_failing) {
-            tracing::warn!("cannot delete an old backup: {e}");
+        if !expired.is_empty() {
+            let deleted = expired.iter().try_for_each(|old| self.store.remove(old));
+            lock(&self.server.backups).record_deletion(deleted.err().map(|it| it.to_string()));
         }
     }
 }

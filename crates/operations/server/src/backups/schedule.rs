@@ -14,7 +14,7 @@ use crate::health::{HsmSample, ServerTask};
 use crate::lock;
 use crate::supervisor::ServerSupervisor;
 
-/// The whole destination is listed this often: other servers add to it, and it may fail.
+/// The destination is listed this often: other servers add to it, and it may fail.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Each member waits this much longer for a scheduled backup than the one before it.
 const STAGGER: Duration = Duration::from_secs(120);
@@ -68,13 +68,13 @@ impl BackupSchedule {
         // `init` and `restore` ask for a cluster's first backup, which all servers would otherwise make at once.
         let is_first = self.last_check.replace(Instant::now()).is_none();
         let _turn = lock(&backups.server.backup_turn);
-        backups.refresh()?;
+        backups.refresh(None)?;
         let interval = backups.server.settings.backup_interval;
         let age_max = interval + STAGGER.min(interval / 4) * rank(&sample.status, None);
         let is_current =
             lock(&backups.server.backups).catalog.has_scheduled_within(age_max, calendar::now());
         if !is_first && !is_current && can_back_up(sample) {
-            backups.store_new(BackupKind::Scheduled)?;
+            backups.store_due(BackupKind::Scheduled)?;
         }
         Ok(())
     }

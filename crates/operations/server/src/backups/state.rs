@@ -36,8 +36,9 @@ pub(crate) struct BackupState {
     pub(super) budget: BackupBudget,
     pub(super) diverged: Vec<DivergedBackup>,
     pub(super) is_on_data_file_system: bool,
-    /// The last deletion failed, and that is logged.
-    pub(super) is_deletion_failing: bool,
+    pub(super) last_whole_listing: Option<Instant>,
+    /// Why the last deletion has failed.
+    deletion_error: Option<String>,
     /// `None` until the HSM has reported an active cluster.
     last_change: Option<BackupPosition>,
     /// The time in which the HSM has been serving without a gap, and so has seen every member. In seconds since 1970.
@@ -187,7 +188,11 @@ impl BackupState {
     /// When the newest backup was made, in seconds since 1970.
     pub(crate) fn newest_time(&self) -> Option<u64> {
         let latest = calendar::now() + CLOCK_SKEW_SECONDS;
-        self.catalog.own().map(|(name, _)| name.time_ms / 1000).filter(|time| *time <= latest).max()
+        self.catalog
+            .readable()
+            .map(|(name, _)| name.time_ms / 1000)
+            .filter(|time| *time <= latest)
+            .max()
     }
 
     /// The report to go with a status that may be newer than the last sample. A change counts as exposed as soon as it
@@ -225,6 +230,19 @@ impl BackupState {
         })
     }
 
+    /// The path of the newest backup that counts, below the destination.
+    pub(crate) fn newest_path(&self, cluster_id: &str) -> Option<String> {
+        self.catalog.readable().next_back().map(|(name, _)| super::store::path(cluster_id, name))
+    }
+
+    /// Takes the result of a deletion. A bucket may forbid that on purpose, so a failure is logged once.
+    pub(crate) fn record_deletion(&mut self, error: Option<String>) {
+        if let (Some(error), None) = (&error, &self.deletion_error) {
+            tracing::warn!("cannot delete an old backup: {error}");
+        }
+        self.deletion_error = error;
+    }
+
     pub(crate) fn has_lost_backups(&self) -> bool {
         self.has_lost_backups
     }
@@ -253,6 +271,12 @@ impl BackupState {
                  If they are gone for good, run `strongroom backup create`"
             );
             found.push((ProblemKind::BackupsMissing, message));
+        }
+        if let Some(error) = &self.deletion_error {
+            let message = format!(
+                "it cannot delete old backups: {error}. If that is on purpose, let the storage expire them"
+            );
+            found.push((ProblemKind::BackupDeletion, message));
         }
         let planned = if settings.backup_budget_bytes == 0 {
             settings.backup_interval

@@ -14,6 +14,7 @@ use super::TOKEN_FILE;
 use super::systemd::output_of;
 use crate::ServerSettings;
 use crate::claim::read_token;
+use crate::destination::Destination;
 
 /// The group to which the distributions' TPM packages give the device. With another one, installing them later would
 /// lock the service out.
@@ -23,6 +24,7 @@ const UDEV_RULE_FILE: &str = "/etc/udev/rules.d/59-strongroom-tpm.rules";
 const UNSUITABLE_DIRS: [&str; 5] = ["/home", "/root", "/tmp", "/var/tmp", "/dev"];
 
 /// The user that the package has made.
+#[derive(Clone, Copy)]
 pub(super) struct ServiceUser {
     id: u32,
 }
@@ -49,9 +51,16 @@ pub(super) fn grant(
     ];
     for location in [&settings.backup_to, &settings.audit_to] {
         if let Some(StorageLocation::Directory(dir)) = location {
-            prepare_destination(dir, user)?;
+            // It runs on a thread of its own, because the storage may hang. The check then says so.
+            let (destination, path) =
+                (Destination::new(StorageLocation::Directory(dir.clone())), dir.clone());
+            let user = *user;
+            destination.call(move |_| Ok(prepare_destination(&path, &user))).unwrap_or(Ok(()))?;
             // With the dash, lost storage does not keep the HSM from starting.
-            lines.push(format!("ReadWritePaths=\"-{}\"", dir.to_string_lossy().replace('%', "%%")));
+            lines.push(format!(
+                "ReadWritePaths=\"-{}\"",
+                crate::mounts::writable_path(dir).to_string_lossy().replace('%', "%%")
+            ));
         }
     }
     let configured =

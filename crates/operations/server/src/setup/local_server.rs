@@ -8,11 +8,14 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use strongroom_files::escape::shell_quote;
-use strongroom_hsm::{RESEAL_REQUEST_FILE, ResealRequest, present_seal};
+use strongroom_hsm::{
+    RESEAL_REQUEST_FILE, ResealRequest, SEAL_KEY_FILE, prepare_reseal, present_seal,
+};
 use strongroom_protocols::server::{ServerClaim, server_fingerprint};
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::certificates::parse_certificate;
 use strongroom_provisioner::directory::HostDir;
+use strongroom_provisioner::driver::supervisor::try_seal_once;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_seal::{SealHeader, SealKind, write_atomically};
 use strongroom_wire::PORT_CLIENTS;
@@ -23,9 +26,14 @@ use strongroom_wire::message::MemberRole;
 use super::SetupRequest;
 use super::systemd::ServiceUnit;
 use crate::ServerSettings;
+use crate::check::seal_config;
 use crate::claim::{ClaimRecord, TOKEN_FILE, identity, remove_if_present};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// It includes a passphrase's hash.
+const RESEAL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The log level that version 0.5.0 knows.
+const FIRST_LEVEL_WITH_RESEAL: u32 = 4;
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -33,16 +41,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct LocalServer {
     pub settings: ServerSettings,
     claim: Option<ServerClaim>,
-    /// `None` while it has no HSM.
+    /// `None` while it has no HSM, or a running one has lost its sealed file.
     pub seal: Option<SealHeader>,
 }
 
 impl LocalServer {
     pub(super) fn new(settings: ServerSettings) -> Result<Self> {
         let claim = ClaimRecord::read(&settings.dir)?.map(|record| record.claim);
-        let seal =
-            claim.as_ref().map(|it| present_seal(&settings.hsm_dir(it))).transpose()?.flatten();
-        Ok(Self { settings, claim, seal })
+        let seal = claim.as_ref().map(|it| present_seal(&settings.hsm_dir(it))).transpose();
+        let server = Self { settings, claim, seal: None };
+        match seal {
+            Ok(seal) => Ok(Self { seal: seal.flatten(), ..server }),
+            // A running HSM can replace a damaged file.
+            Err(_) if server.can_reseal() => Ok(server),
+            Err(error) => Err(error.into()),
+        }
     }
 
     pub(super) fn seal_kind(&self) -> Option<SealKind> {
@@ -53,6 +66,14 @@ impl LocalServer {
     pub(super) fn check_seal_change(&self, request: &SetupRequest) -> Result<bool> {
         let wanted = self.settings.seal.spec();
         let Some(present) = &self.seal else {
+            if self.has_keys_open() {
+                if request.rotate && self.can_reseal() {
+                    return Ok(true);
+                }
+                bail!(
+                    "the running HSM has lost its sealed file, and would not start again. Run `strongroom server reseal`; if it is older than 0.5.0, replace it"
+                );
+            }
             if request.rotate {
                 bail!(
                     "{} has no server with an HSM, so there is nothing to reseal. For a new server, choose --seal with \
@@ -62,17 +83,10 @@ impl LocalServer {
             }
             return Ok(false);
         };
-        if wanted.is_weaker_than(present) && !request.weaken {
-            bail!(
-                "this server has seal {}, and {} is weaker. If you mean that, run `strongroom server reseal --seal {} --weaken`",
-                present.setting,
-                wanted.setting,
-                shell_quote(&wanted.setting)
-            );
-        }
+        self.check_weakening(request)?;
         // With --weaken, it is a repeated command.
         match (request.rotate && !request.weaken && wanted.matches(present), wanted.kind) {
-            (true, SealKind::File) => {
+            (true, SealKind::File) if !self.has_lost_key_file() => {
                 bail!("a new key file would protect nothing: choose another seal with --seal")
             }
             (true, SealKind::Passphrase) => bail!(
@@ -81,6 +95,49 @@ impl LocalServer {
             ),
             _ => Ok(request.rotate || !wanted.matches(present)),
         }
+    }
+
+    fn has_lost_key_file(&self) -> bool {
+        self.claim
+            .as_ref()
+            .is_some_and(|it| !self.settings.hsm_dir(it).join(SEAL_KEY_FILE).exists())
+    }
+
+    pub(super) fn check_weakening(&self, request: &SetupRequest) -> Result {
+        let (wanted, Some(present)) = (self.settings.seal.spec(), &self.seal) else {
+            return Ok(());
+        };
+        if wanted.is_weaker_than(present) && !request.weaken {
+            bail!(
+                "this server has seal {}, and {} is weaker. If you mean that, run `strongroom server reseal --seal {} --weaken`",
+                present.setting,
+                wanted.setting,
+                shell_quote(&wanted.setting)
+            );
+        }
+        Ok(())
+    }
+
+    /// Whether its HSM runs, and is of a version that takes a new seal then.
+    pub(super) fn can_reseal(&self) -> bool {
+        self.status().is_some_and(|it| it.level_known >= FIRST_LEVEL_WITH_RESEAL)
+    }
+
+    /// Has the provider make a new key, and hands that to the running HSM.
+    pub(super) fn reseal(&self) -> Result {
+        let ServerSettings { dir, seal, .. } = &self.settings;
+        let Some(claim) = self.claim.as_ref().filter(|_| self.can_reseal()) else {
+            bail!(
+                "no HSM of version 0.5.0 or newer in {} responds on {}: check --dir and --listen",
+                dir.display(),
+                self.settings.local_address()
+            );
+        };
+        let (host_dir, config) = (HostDir::at(dir), seal_config(&self.settings, &claim.cluster_id));
+        let prepare = || Ok(prepare_reseal(&config, &self.settings.hsm_dir(claim))?);
+        let (request, secret) = try_seal_once(&host_dir, seal, prepare)?;
+        AdminClient::connect(&host_dir, &self.settings.hsm(claim), RESEAL_TIMEOUT)?
+            .reseal(request, secret.as_bytes())
     }
 
     pub(super) fn request_reseal(&self, weaken: bool) -> Result {
@@ -118,18 +175,39 @@ impl LocalServer {
         self.status().is_some_and(|it| it.state() == HsmState::Serving && !it.leader.is_empty())
     }
 
-    /// Refuses a restart while other members are down, unless a majority remains. An HSM listens once its seal is open.
+    /// Whether its HSM runs as a member, or listens and may only be too busy to say so.
+    fn has_keys_open(&self) -> bool {
+        let address = (self.settings.local_address(), self.settings.socket(PORT_CLIENTS).port());
+        self.status().map_or_else(
+            || {
+                self.claim.is_some()
+                    && TcpStream::connect_timeout(&address.into(), CONNECT_TIMEOUT).is_ok()
+            },
+            |status| !status.members.is_empty(),
+        )
+    }
+
+    /// An HSM listens once its seal is open.
+    fn listens(&self, member: &MemberStatus) -> bool {
+        let port = self.settings.socket(PORT_CLIENTS).port();
+        member.address.parse().is_ok_and(|it: IpAddr| {
+            TcpStream::connect_timeout(&(it, port).into(), CONNECT_TIMEOUT).is_ok()
+        })
+    }
+
+    /// Whether its HSM runs as a member, and no other is known to.
+    pub(super) fn has_last_open_copy(&self) -> bool {
+        let status = self.status().unwrap_or_default();
+        self.has_keys_open()
+            && status.members.iter().all(|it| it.hsm_id == status.hsm_id || !self.listens(it))
+    }
+
+    /// Refuses a restart while other members are down, unless a majority remains.
     pub(super) fn check_majority_without_it(&self) -> Result {
         let status = self.status().unwrap_or_default();
-        let port = self.settings.socket(PORT_CLIENTS).port();
-        let listens = |member: &MemberStatus| {
-            let connect = |it: IpAddr| {
-                TcpStream::connect_timeout(&(it, port).into(), CONNECT_TIMEOUT).is_ok()
-            };
-            member.hsm_id == status.hsm_id || member.address.parse().is_ok_and(connect)
-        };
         let voters = status.members.iter().filter(|it| it.role() != MemberRole::Learner);
-        let (up, down): (Vec<_>, Vec<_>) = voters.partition(|it| listens(it));
+        let (up, down): (Vec<_>, Vec<_>) =
+            voters.partition(|it| it.hsm_id == status.hsm_id || self.listens(it));
         match down.first() {
             Some(member) if up.len() <= down.len() + 2 => bail!(
                 "{} does not respond, so restarting this server would cost the cluster its majority. Change one server at a time",

@@ -2,6 +2,7 @@
 //!
 //! The new options are first tried in a copy of the service's unit, with its user, sandbox and variables. Only then are
 //! they stored, and the service restarted. The HSM changes its own seal when it starts, so a killed command loses nothing.
+//! Only `reseal` changes the seal of a running HSM: if the options stay, or if the present seal no longer opens.
 //!
 //! `options_file` edits the options, `access` prepares directories and the TPM, `systemd` runs units, and `local_server`
 //! looks at the server itself.
@@ -23,7 +24,7 @@ use strongroom_seal_providers::{SealSetting, tpm};
 use self::access::ServiceUser;
 use self::local_server::LocalServer;
 pub use self::options_file::OptionsFile;
-use self::systemd::ServiceUnit;
+use self::systemd::{ServiceUnit, TrialCommand};
 use crate::ServerSettings;
 use crate::claim::read_token;
 
@@ -84,16 +85,58 @@ pub fn run(request: &SetupRequest, frontend: &dyn SetupFrontend, progress: &Prog
     let is_changed = options.arguments != stored.arguments
         || !unit.has_drop_in(&drop_in)
         || token.as_ref().is_some_and(|it| !access::has_token(it));
-    let needs_restart = is_changed || is_resealed || !unit.runs_with_present_files()?;
-    let was_serving = running.is_serving();
+    let (trial, was_serving) = ((&options, drop_in.as_str()), running.is_serving());
+    let opens =
+        || running.seal.is_some() && unit.run(TrialCommand::CheckSeal, trial, progress).is_ok();
     if request.rotate {
         server.request_reseal(request.weaken)?;
     }
-    let mut checked = unit.check(&options, &drop_in, progress);
+    let mut is_sealed_anew = false;
+    if request.rotate && running.can_reseal() && (!is_changed || !opens()) {
+        if is_changed {
+            // These options open either seal, so a killed command leaves an HSM that starts if any does.
+            unit.write_drop_in(&drop_in)?;
+            options.write(OPTIONS_FILE.as_ref())?;
+        }
+        let result =
+            unit.run(TrialCommand::Reseal(&server.settings, request.weaken), trial, progress);
+        // The HSM may have taken the seal although its reply was lost. The old options would not open that.
+        is_sealed_anew = result.is_ok() || LocalServer::new(parse(&options)?)?.seal != server.seal;
+        if let Some(error) = result.err().filter(|_| !is_sealed_anew) {
+            if is_changed {
+                stored.write_keeping_time(OPTIONS_FILE.as_ref())?;
+            }
+            if !request.force {
+                bail!("{error}\nThe service was not changed. Fix the cause and repeat the command");
+            }
+            server.request_reseal(request.weaken)?;
+        }
+    }
+    if is_resealed && !is_sealed_anew && running.seal.is_none() {
+        server.cancel_reseal()?;
+        bail!(
+            "the running HSM has lost its sealed file, and has not written a new one. Do not stop it, and repeat the command"
+        );
+    }
+    let needs_restart =
+        is_changed || (is_resealed && !is_sealed_anew) || !unit.runs_with_present_files()?;
+    let mut checked = unit.run(TrialCommand::Check, trial, progress);
     if needs_restart && was_serving {
         checked = checked.and_then(|()| running.check_majority_without_it());
     }
     if let Err(error) = &checked {
+        if needs_restart && running.has_last_open_copy() && !opens() {
+            server.cancel_reseal()?;
+            bail!(
+                "{error}\nThe service was not changed, and --force does not change it: its HSM has the only open copy of the \
+                 keys. Repair the seal, or run `strongroom server reseal` with one that works"
+            );
+        }
+        if !request.force && is_sealed_anew {
+            bail!(
+                "{error}\nThe HSM has its new seal. Fix the cause, and run `strongroom server setup`"
+            );
+        }
         if !request.force {
             server.cancel_reseal()?;
             bail!(
@@ -117,6 +160,22 @@ pub fn run(request: &SetupRequest, frontend: &dyn SetupFrontend, progress: &Prog
         options.write_keeping_time(OPTIONS_FILE.as_ref())?;
     }
     server.print_summary(progress)
+}
+
+/// Gives the HSM that runs in `settings.dir` a new key under `settings.seal`. Its present seal need not open.
+pub fn reseal_now(settings: ServerSettings, request: &SetupRequest, progress: &Progress) -> Result {
+    strongroom_kit::protect_memory()?;
+    let server = LocalServer::new(settings)?;
+    server.check_weakening(request)?;
+    let result = server.request_reseal(request.weaken).and_then(|()| server.reseal());
+    server.cancel_reseal()?;
+    result?;
+    let wanted = server.settings.seal.spec();
+    progress.line(format_args!("The running HSM is sealed anew, with seal {}.", wanted.setting));
+    if server.seal.is_some_and(|it| !wanted.matches(&it)) {
+        progress.line("! Its server must be restarted with that --seal. Until then it could not start the HSM again.");
+    }
+    Ok(())
 }
 
 /// Asks the HSM in `settings.dir` to take `settings.seal`, with a new key, when it next starts with that option.

@@ -7,14 +7,25 @@ use std::time::{Duration, SystemTime};
 
 use rustix::time::{ClockId, clock_gettime};
 use strongroom_provisioner::{Error, Progress, Result, bail, usage};
+use strongroom_wire::PORT_SUPERVISOR;
 
 use super::access::write_file;
 use super::{OPTIONS_FILE, OptionsFile, RUNTIME_DIR, SERVICE_DIR, TOKEN_FILE};
+use crate::ServerSettings;
 use crate::claim::remove_if_present;
 
 const UNIT: &str = "strongroom-server.service";
 const CHECK_UNIT: &str = "strongroom-server-check.service";
 const DROP_IN_FILE: &str = "/etc/systemd/system/strongroom-server.service.d/10-setup.conf";
+
+/// What a copy of the unit runs.
+#[derive(Clone, Copy)]
+pub(super) enum TrialCommand<'a> {
+    Check,
+    CheckSeal,
+    /// Seals the running HSM anew, with `--weaken` or without.
+    Reseal(&'a ServerSettings, bool),
+}
 
 /// The installed unit.
 pub(super) struct ServiceUnit {
@@ -47,14 +58,32 @@ impl ServiceUnit {
         Ok(Self { text, command })
     }
 
-    /// Runs `strongroom server --check` as the service would run with these options and this drop-in.
-    pub(super) fn check(
+    fn command_line(&self, trial: TrialCommand<'_>) -> String {
+        let (settings, weaken) = match trial {
+            TrialCommand::Check => return format!("{} --check", self.command),
+            TrialCommand::CheckSeal => return format!("{} --check-seal", self.command),
+            TrialCommand::Reseal(settings, weaken) => {
+                (settings, if weaken { " --weaken" } else { "" })
+            }
+        };
+        let program = self.command.rsplit_once(" server --dir ").map_or("", |(it, _)| it);
+        let seal = [("\\", "\\\\"), ("\"", "\\\""), ("%", "%%"), ("$", "$$")]
+            .iter()
+            .fold(settings.seal.name().to_owned(), |text, (from, to)| text.replace(from, to));
+        format!(
+            "{program} server reseal --now --listen {} --seal \"{seal}\"{weaken}",
+            settings.socket(PORT_SUPERVISOR)
+        )
+    }
+
+    /// Runs a command as the service would run with these options and this drop-in.
+    pub(super) fn run(
         &self,
-        options: &OptionsFile,
-        drop_in: &str,
+        trial: TrialCommand<'_>,
+        (options, drop_in): (&OptionsFile, &str),
         progress: &Progress,
     ) -> Result {
-        let Self { text, command } = self;
+        let (text, command) = (&self.text, self.command_line(trial));
         let [variables, output] =
             ["options", "output"].map(|name| Path::new(RUNTIME_DIR).join(name));
         let unit_file = Path::new("/run/systemd/system").join(CHECK_UNIT);
@@ -65,7 +94,7 @@ impl ServiceUnit {
         write_file(&output, "", 0o600)?;
         let unit = format!(
             "{text}\n{drop_in}Type=oneshot\nRestart=no\nTimeoutStartSec=600\nExecStartPost=\nExecStop=\nExecStopPost=\n\
-             ExecStart=\nExecStart={command} --check\nEnvironmentFile={}\nStandardOutput=file:{}\nStandardError=inherit\n",
+             ExecStart=\nExecStart={command}\nEnvironmentFile={}\nStandardOutput=file:{}\nStandardError=inherit\n",
             variables.display(),
             output.display()
         );

@@ -2,7 +2,7 @@
 //!
 //! A vendor's module, an HTTP client and an operator's command never enter the HSM's process. The helper's standard
 //! input is a socket, because modules print to standard output. It gets the wrapped key, or nothing if it is to make a
-//! new one. It responds with a zero byte, the key, a line that names a weakness or is empty, and the wrapped key. Or it
+//! new one. It responds with a zero byte, the key, a line each for a weakness and for a KMS key, and the wrapped key. Or it
 //! responds with an error's text, after [`SealSpec::PIN_REFUSED`] if a PIN must not be tried again.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -16,14 +16,14 @@ use strongroom_crypto::memory::LockedBytes;
 use strongroom_seal::{ExternalSeal, SealHeader, SealKind};
 
 use crate::os::environment::CONTAINER_VARIABLE;
-use crate::{Error, SealSpec};
+use crate::{DiskProtection, Error, SealSpec};
 
 /// A machine's HSMs take turns at one token, which may be a slow card.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const ERROR_BYTES_MAX: u64 = 4096;
 
-/// The seal, and what this machine's disk has that opens it.
-type HelperResponse = (ExternalSeal, Option<String>);
+/// The seal, and how well it protects this machine's disk.
+type HelperResponse = (ExternalSeal, DiskProtection);
 
 impl SealSpec {
     /// The first byte of the helper's response if a token has refused the PIN.
@@ -113,12 +113,20 @@ impl SealSpec {
         // With its length, so that a helper that is killed can't leave us half a wrapped key.
         let (mut socket, mut weakness, mut length) =
             (BufReader::new(socket), String::new(), [0; 4]);
+        let mut key_name = String::new();
         socket.read_line(&mut weakness)?;
+        socket.read_line(&mut key_name)?;
         socket.read_exact(&mut length)?;
         let mut wrapped = vec![0; u32::from_be_bytes(length) as usize];
         socket.read_exact(&mut wrapped)?;
         let setting = header.map_or(&self.setting, |it| &it.setting).clone();
+        let dependency = if self.kind == SealKind::Tpm {
+            setting.clone()
+        } else {
+            key_name.trim_end().to_owned()
+        };
         let seal = ExternalSeal::new(key, SealHeader { kind: self.kind, setting, wrapped });
-        Ok((seal, Some(weakness.trim_end().to_owned()).filter(|it| !it.is_empty())))
+        let weakness = Some(weakness.trim_end().to_owned()).filter(|it| !it.is_empty());
+        Ok((seal, DiskProtection { dependency, ..DiskProtection::new(self.kind, weakness) }))
     }
 }

@@ -2,18 +2,21 @@
 //!
 //! [`config`] says which changes are allowed. A key comes from a file, a [`passphrase`], or the [`helper`] process.
 //! [`protection`] reports what a copy of the disk would reveal, and [`credential`] finds that out for a passphrase.
-//! A seal that does not open changes nothing.
+//! [`reseal`] changes the seal of a running HSM. A seal that does not open changes nothing.
 
 pub(crate) mod config;
 pub(crate) mod credential;
 pub(crate) mod helper;
 pub(crate) mod passphrase;
 pub(crate) mod protection;
+pub(crate) mod reseal;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use strongroom_seal::{FileSeal, PassphraseSeal, Seal, SealHeader, SealKind, destroy, fetch};
+use strongroom_seal::{
+    ExternalSeal, FileSeal, PassphraseSeal, Seal, SealHeader, SealKind, destroy, fetch,
+};
 use strongroom_store::{DataDirectory, RootSecrets};
 
 use self::config::{ResealRequest, SealConfig, SealSpec};
@@ -37,6 +40,12 @@ pub enum PassphraseSource {
 pub(crate) struct OpenedSeal {
     pub(crate) seal: Arc<dyn Seal>,
     pub(crate) protection: DiskProtection,
+}
+
+/// The file in which a data directory has its sealed secrets.
+#[must_use]
+pub fn sealed_file(dir: &Path) -> PathBuf {
+    RootSecrets::file(dir)
 }
 
 /// The seal that a data directory has now; `None` if it has no secrets yet.
@@ -171,17 +180,25 @@ fn open(
             (Arc::new(seal), file.and_then(|file| credential::weakness(&file, dir)))
         }
         SealKind::Token | SealKind::Tpm | SealKind::Kms | SealKind::Command => {
-            let own = Membership::load(dir)?.map(|membership| membership.cluster_id);
-            let cluster_id = own.or_else(|| config.server_cluster_id.clone()).unwrap_or_default();
-            let (seal, weakness) =
-                spec.ask_helper(header, &cluster_id).map_err(|error| match (error, header) {
-                    (Error::Configuration(problem), Some(header)) => {
-                        Error::Configuration(config.with_cure(problem, spec, header))
-                    }
-                    (error, _) => error,
-                })?;
-            (Arc::new(seal), weakness)
+            let (seal, protection) = ask_provider(config, spec, dir, header)?;
+            return Ok(OpenedSeal { seal: Arc::new(seal), protection });
         }
     };
     Ok(OpenedSeal { seal, protection: DiskProtection::new(spec.kind, weakness) })
+}
+
+fn ask_provider(
+    config: &SealConfig,
+    spec: &SealSpec,
+    dir: &Path,
+    header: Option<&SealHeader>,
+) -> Result<(ExternalSeal, DiskProtection), Error> {
+    let own = Membership::load(dir)?.map(|membership| membership.cluster_id);
+    let cluster_id = own.or_else(|| config.server_cluster_id.clone()).unwrap_or_default();
+    spec.ask_helper(header, &cluster_id).map_err(|error| match (error, header) {
+        (Error::Configuration(problem), Some(header)) => {
+            Error::Configuration(config.with_cure(problem, spec, header))
+        }
+        (error, _) => error,
+    })
 }

@@ -11,18 +11,20 @@ use crate::Error;
 const EXPOSED_FILE: &str = "seal.was-file";
 const KMS_STORED_KEY: &str = "kms-stored-key";
 
-/// A seal as it was found at the start.
+/// A seal as it was found when it was opened.
 #[derive(Clone, Debug)]
 pub struct DiskProtection {
     pub(crate) kind: SealKind,
     /// What this machine's disk has that opens the seal.
-    weakness: Option<String>,
-    was_file: bool,
+    pub(super) weakness: Option<String>,
+    /// What the next start needs: a KMS key's ARN, or a TPM seal with its PCRs. Empty for other seals.
+    pub dependency: String,
+    pub(super) was_file: bool,
 }
 
 impl DiskProtection {
     pub(crate) fn new(kind: SealKind, weakness: Option<String>) -> Self {
-        Self { kind, weakness, was_file: false }
+        Self { kind, weakness, dependency: String::new(), was_file: false }
     }
 
     /// Its name in `status` and in the audit log.

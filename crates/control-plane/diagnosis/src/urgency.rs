@@ -1,0 +1,88 @@
+//! What `status` says first: what clients get, and the most urgent problems.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use strongroom_monitoring::is_serving;
+use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::health::{Problem, ProblemKind};
+use strongroom_wire::message::ClusterPhase;
+
+/// The kinds that cause others, in the order in which to cure them.
+const CAUSES: [ProblemKind; 7] = [
+    ProblemKind::OlderDisk,
+    ProblemKind::AheadOfCluster,
+    ProblemKind::ServerUnreachable,
+    ProblemKind::NoServerResponds,
+    ProblemKind::HsmDown,
+    ProblemKind::NoLeader,
+    ProblemKind::HsmDataLost,
+];
+/// The log level that version 0.5.0 knows.
+const FIRST_LEVEL_WITH_TIME_LEFT: u32 = 4;
+
+/// Puts outages first, and among equally severe problems the causes.
+pub(crate) fn sort(problems: &mut [Problem]) {
+    let rank = |kind| CAUSES.iter().position(|it| *it == kind).unwrap_or(CAUSES.len());
+    problems.sort_by_key(|it| (Reverse(it.severity()), rank(it.kind())));
+}
+
+/// The runbook's entries for these problems, in the order in which to read them.
+pub(crate) fn runbook_entries(problems: &[Problem]) -> Vec<&'static str> {
+    let kinds: BTreeSet<_> = problems.iter().map(Problem::kind).collect();
+    let first = CAUSES.into_iter().filter(|kind| kinds.contains(kind));
+    let rest = kinds.iter().copied().filter(|kind| !CAUSES.contains(kind));
+    first.chain(rest).map(ProblemKind::name).collect()
+}
+
+/// What a client gets that reaches all HSMs.
+#[derive(Clone, Copy)]
+pub(crate) struct ClientService {
+    /// `None` if only HSMs of 0.4.0 or older may serve: they don't tell when their cut-off time ends.
+    uses_keys: Option<bool>,
+    makes_changes: bool,
+    /// Until the last HSM stops, if all are cut off and have a limit.
+    seconds_left: Option<u64>,
+}
+
+impl ClientService {
+    /// From the HSMs that respond, and that clients accept. `None` unless one has an active cluster.
+    pub(crate) fn of<'a>(
+        statuses: impl Iterator<Item = &'a StatusReply> + Clone,
+        has_leader: bool,
+    ) -> Option<Self> {
+        statuses.clone().find(|it| it.phase() == ClusterPhase::Active)?;
+        let serving = statuses.filter(|it| !it.witness && is_serving(it));
+        let is_unknown = |it: &&StatusReply| {
+            it.state() == HsmState::CutOff && it.level_known < FIRST_LEVEL_WITH_TIME_LEFT
+        };
+        let (unknown, known): (Vec<_>, Vec<_>) = serving.partition(is_unknown);
+        let longest = known.iter().map(|it| it.serving_seconds_left.unwrap_or(u64::MAX)).max();
+        Some(Self {
+            uses_keys: Some(longest.is_some()).filter(|works| *works || unknown.is_empty()),
+            makes_changes: longest.is_some() && has_leader,
+            seconds_left: longest.filter(|it| *it != u64::MAX),
+        })
+    }
+
+    pub(crate) fn to_json(self) -> Value {
+        json!({ "keys-work": self.uses_keys, "changes-work": self.makes_changes, "seconds-left": self.seconds_left })
+    }
+
+    /// A line for people, unless all works.
+    pub(crate) fn impairment(self) -> Option<String> {
+        match (self.uses_keys, self.makes_changes, self.seconds_left) {
+            (Some(true), true, _) => None,
+            (None, ..) => {
+                Some("clients: changes fail, and keys work only until the cut-off time".to_owned())
+            }
+            (Some(false), ..) => Some("clients: EVERY KEY FAILS".to_owned()),
+            (Some(true), false, None) => Some("clients: keys work, but changes fail".to_owned()),
+            (Some(true), false, Some(left)) => Some(format!(
+                "clients: keys work for {} more min, and changes fail",
+                left.div_ceil(60)
+            )),
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! Finds out that the HSM's seal no longer opens, while the HSM still has its keys.
+//!
+//! A child process does what a start would, with this server's options and the installed program. So the secrets never
+//! enter this process, and a provider that hangs can be killed.
+
+use std::io::Read as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Command, ExitStatus, Stdio};
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant, SystemTime};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use strongroom_files::escape::shell_quote;
+use strongroom_hsm::EXIT_SECRET_REFUSED;
+use strongroom_provisioner::{Error, Result, usage};
+use strongroom_seal_providers::SealSetting;
+use strongroom_wire::PORT_SUPERVISOR;
+use strongroom_wire::refusal::RefusalKind;
+
+use crate::health::ServerTask;
+use crate::setup::SERVICE_DIR;
+use crate::supervisor::ServerSupervisor;
+use crate::{ServerSettings, lock};
+
+/// A start allows a slow token 120 s, but so does the command that waits for this result.
+const TIMEOUT: Duration = Duration::from_secs(110);
+/// The pause after a failure, unless the interval is shorter.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+const OUTPUT_BYTES_MAX: u64 = 16 * 1024;
+/// What a program of 0.4.0 says, to which an operator may be going back.
+const UNKNOWN_OPTION: &str = "unexpected argument '--check-seal'";
+
+/// When this server last tried its seal.
+pub(crate) struct SealProbe {
+    last_run: Instant,
+    failure: Option<Failure>,
+}
+
+struct Failure {
+    message: String,
+    /// Another try with the same PIN would count towards the token's lock-out.
+    is_pin_refused: bool,
+    /// When the sealed file and the PINs' files were written.
+    file_times: Vec<Option<SystemTime>>,
+}
+
+impl SealProbe {
+    /// The start of the HSM is the first try.
+    pub(crate) fn new() -> Self {
+        Self { last_run: Instant::now(), failure: None }
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failure.is_some()
+    }
+
+    pub(crate) fn has_just_failed(&self) -> bool {
+        self.has_failed() && self.last_run.elapsed() < RETRY_INTERVAL
+    }
+
+    pub(crate) fn run_if_due(&mut self, server: &ServerSupervisor) {
+        let elapsed = self.last_run.elapsed();
+        let is_due = match (&self.failure, server.settings.seal_probe_interval) {
+            (Some(failure), _) if failure.file_times != file_times(server) => true,
+            (Some(_), Some(interval)) => elapsed >= RETRY_INTERVAL.min(interval),
+            (_, interval) => interval.is_some_and(|it| elapsed >= it),
+        };
+        if is_due {
+            // The server's health has the error.
+            let _ = self.run(server);
+        }
+    }
+
+    /// Tries the seal if the HSM runs. If it does not, its start reports the seal.
+    pub(crate) fn run(&mut self, server: &ServerSupervisor) -> Result {
+        // The sample comes first: an HSM writes its sealed file before it is ready.
+        let is_ready = server.sample().is_some_and(|it| it.is_ready());
+        let (is_running, file_times) = (lock(&server.hsm_process).is_running(), file_times(server));
+        let failure = |message, is_pin_refused| Failure {
+            message,
+            is_pin_refused,
+            file_times: file_times.clone(),
+        };
+        self.failure = match self.failure.take() {
+            _ if !is_running => None,
+            Some(last) if last.is_pin_refused && last.file_times == file_times => Some(last),
+            _ if file_times[0].is_none() => {
+                is_ready.then(|| failure("its sealed file is missing".to_owned(), false))
+            }
+            _ => match open_in_child() {
+                Ok((status, output)) if status.success() || output.contains(UNKNOWN_OPTION) => None,
+                Ok((status, output)) => Some(failure(
+                    reason(status, &output),
+                    status.code() == Some(EXIT_SECRET_REFUSED.into()),
+                )),
+                Err(error) => Some(failure(error.to_string(), false)),
+            },
+        };
+        self.last_run = Instant::now();
+        let error = self.failure.as_ref().map(|it| with_cure(&server.settings, &it.message));
+        server.record(ServerTask::Seal, error.map_or(Ok(()), Err))
+    }
+}
+
+/// Refuses to stop an HSM that would not start again.
+pub(crate) fn check_before_stop(server: &ServerSupervisor) -> Result {
+    let refusal = |error| {
+        Error::Refusing(
+            RefusalKind::Seal,
+            format!("it was not restarted, because its seal does not open: {error}"),
+        )
+    };
+    lock(&server.seal_probe).run(server).map_err(refusal)
+}
+
+/// When the sealed file was written, and then each token's PIN.
+fn file_times(server: &ServerSupervisor) -> Vec<Option<SystemTime>> {
+    let settings = &server.settings;
+    let sealed =
+        server.claimed().map(|it| strongroom_hsm::sealed_file(&settings.hsm_dir(it.claim())));
+    let pins =
+        [&settings.seal].into_iter().chain(&settings.previous_seal).filter_map(|seal| match seal {
+            SealSetting::Token(uri) => Some(Some(uri.pin_file.clone())),
+            _ => None,
+        });
+    [sealed].into_iter().chain(pins).map(|file| file?.metadata().ok()?.modified().ok()).collect()
+}
+
+/// Returns how the child ended, and its standard error.
+fn open_in_child() -> Result<(ExitStatus, String)> {
+    let program = strongroom_hsm::installed_program()?;
+    let mut command = Command::new(&program);
+    command
+        .args(std::env::args_os().skip(1))
+        .arg("--check-seal")
+        .env("STRONGROOM_LOG", "off")
+        .process_group(0);
+    let mut child = command
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .map_err(Error::file(&program))?;
+    let ((sender, output), errors) = (mpsc::channel(), child.stderr.take());
+    let reader = thread::Builder::new().name("seal".to_owned()).spawn(move || {
+        let mut bytes = Vec::new();
+        let _ = errors.map(|it| it.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes));
+        let _ = sender.send(String::from_utf8_lossy(&bytes).into_owned());
+    });
+    let output = reader.ok().and_then(|_| output.recv_timeout(TIMEOUT).ok());
+    if output.is_none() {
+        // Until it is reaped, its group's id is not another's.
+        let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
+    }
+    let status = child.wait().map_err(Error::file(&program))?;
+    let output = output.or_else(|| status.success().then(String::new));
+    Ok((
+        status,
+        output
+            .ok_or_else(|| usage!("its provider has not responded for {} s", TIMEOUT.as_secs()))?,
+    ))
+}
+
+fn reason(status: ExitStatus, output: &str) -> String {
+    match output.rsplit_once("strongroom: ") {
+        Some((_, message)) => message.trim().to_owned(),
+        None => output.lines().next().map_or_else(|| status.to_string(), str::to_owned),
+    }
+}
+
+fn with_cure(settings: &ServerSettings, error: &str) -> Error {
+    let command = match settings.dir == Path::new(SERVICE_DIR) {
+        true => "sudo strongroom server reseal".to_owned(),
+        false => format!(
+            "strongroom server reseal --now --dir {} --listen {} --seal {}",
+            shell_quote(&settings.dir.to_string_lossy()),
+            shell_quote(&settings.socket(PORT_SUPERVISOR).to_string()),
+            shell_quote(settings.seal.name()),
+        ),
+    };
+    usage!(
+        "{error}. Do not stop the HSM. Repair the seal, or seal the running HSM anew on its machine, with this seal or another: `{command}`"
+    )
+}

@@ -1,0 +1,107 @@
+"""What a restart or a restore depends on breaks under a running cluster. `status` and a metric say so, and the cure works."""
+
+import os
+import re
+import shlex
+import sys
+from pathlib import Path
+
+from harness import (ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, attempt, cli, labels, make_key, pkcs11_session, problems,
+                     refused, refused_as, status, strongroom, wait_for, wait_for_backup)
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from cases import case, finish  # noqa: E402
+
+
+def printed(message, program):
+    return shlex.split(re.search(f"`({program} [^`]*)`", message)[1])[1:]
+
+
+def process_ids():
+    return [it["process-id"] for it in status("prod")["hsms"]]
+
+
+Path("provider").write_text(f'#!/bin/sh\n[ $1 = wrap ] || mode=-d; exec openssl enc $mode -aes-256-cbc -pbkdf2 -pass file:{os.getcwd()}/provider.key\n')
+Path("provider").chmod(0o700)
+Path("provider.key").write_text("first")
+SEAL = ["--seal", f"command:{os.getcwd()}/provider", "--backup-to", "backups"]
+servers = eager, usual, silent = Server(*SEAL, "--seal-check-every", "1s"), Server(*SEAL), Server(*SEAL, "--seal-check-every", "off")
+strongroom("init", *servers, "--dir", "prod", *INIT)
+make_key("prod", "payroll")
+running = process_ids()
+
+with case("lost_seal_is_noticed_on_schedule_and_at_once_by_doctor"):
+    Path("provider.key").write_text("second")
+    [message] = wait_for("the probe fails", lambda: problems("prod", "seal-failing"))
+    assert f"{eager}:" in message and eager.metric('strongroom_server_task_failing', task="seal") == 1
+    assert attempt("doctor", "--dir", "prod").stdout.count("would not start again") == 2
+
+with case("upgrade_stops_no_hsm_whose_seal_is_lost"):
+    refused_as("step-failed", "upgrade", "--dir", "prod")
+    assert process_ids() == running
+
+with case("printed_cure_seals_the_running_hsm_anew"):
+    cure = printed(message, "strongroom")
+    refused("is weaker", *cure[:-1], "file")
+    for server in servers:
+        strongroom("server", "reseal", "--now", "--dir", server.dir, "--listen", server, *SEAL[:2])
+    strongroom(*cure)
+    wait_for("all seals open", lambda: not problems("prod", "seal-failing"))
+    assert process_ids() == running
+    strongroom("upgrade", "--dir", "prod")
+    assert not set(process_ids()) & set(running) and labels("prod") == {"payroll"}
+
+with case("missing_sealed_file_is_noticed_and_written_anew"):
+    running = process_ids()
+    next(Path(eager.dir).rglob("secrets.sealed")).unlink()
+    [message] = wait_for("the probe fails", lambda: problems("prod", "seal-failing"))
+    assert "sealed file is missing" in message
+    strongroom(*printed(message, "strongroom"))
+    wait_for("the seal opens", lambda: not problems("prod", "seal-failing"))
+    assert process_ids() == running
+
+with case("cure_for_a_locked_user_keeps_its_programs_running"):
+    os.environ["STRONGROOM_CONFIG"] = os.path.abspath("prod/client.json")
+    session = pkcs11_session(MODULE, USER_PIN)
+    for _ in range(5):
+        attempt("cloudhsm-cli", "key", "list", env={"CLOUDHSM_ROLE": "crypto-user", "CLOUDHSM_PIN": "crypto_user:a-wrong-guess"})
+    cli("prod", ADMIN_PIN, *printed(problems("prod", "crypto-user-locked")[0], "cloudhsm-cli"), "--password", USER_PIN.split(":")[1])
+    assert session.findObjects() and labels("prod") == {"payroll"}
+    session.logout()
+    del os.environ["STRONGROOM_CONFIG"]
+
+with case("status_tells_what_clients_get_without_a_majority"):
+    assert status("prod")["clients"] == {"keys-work": True, "changes-work": True, "seconds-left": None}
+    for seconds, keys_work in ("3600", True), ("1", False):
+        cli("prod", ADMIN_PIN, "cluster", "cut-off-policy", "set", "--seconds", seconds)
+        for server in usual, silent:
+            server.kill()
+        found = wait_for("it is cut off", lambda works=keys_work: (it := status("prod"))["hsms"][0]["cut-off"] and it["clients"]["keys-work"] == works and it)
+        assert not found["clients"]["changes-work"] and found["problems"][0]["severity"] == "outage" and problems("prod", "cut-off")
+        assert (found["clients"]["seconds-left"] or 0) > 3000 if keys_work else "EVERY KEY FAILS" in attempt("status", "--dir", "prod").stdout
+        wait_for("the metric agrees", lambda works=keys_work: eager.metric("strongroom_hsm_serving") == works)
+        for server in usual, silent:
+            server.start()
+        assert_healthy("prod", servers)
+
+with case("backup_that_is_cut_short_no_longer_counts"):
+    wait_for_backup("prod")
+    make_key("prod", "newest")
+    wait_for_backup("prod")
+    newest = max(Path("backups/changes").rglob("*.backup"))
+    os.truncate(newest, newest.stat().st_size - 100)
+    wait_for("another backup", lambda: status("prod") and max(Path("backups/changes").rglob("*.backup")) != newest)
+
+with case("restore_offers_the_backup_before_a_damaged_one"):
+    make_key("prod", "last")
+    wait_for_backup("prod")
+    for server in servers:
+        server.lose()
+    newest = max(Path("backups/changes").rglob("*.backup"))
+    os.truncate(newest, newest.stat().st_size - 100)
+    restore = [Server(), "--dir", "new", "--kit", "prod/recovery-kit", *KIT, "--token-file", "token", "--yes"]
+    earlier = re.search(r"with (\S+\.backup) in place", attempt("restore", "backups", *restore).stderr)[1]
+    strongroom("restore", earlier, *restore)
+    assert "newest" in labels("new")
+
+finish("dependencies")
