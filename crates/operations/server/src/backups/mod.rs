@@ -154,6 +154,9 @@ impl<'a> ClusterBackups<'a> {
         let mut earlier = lock(&server.backups).catalog.of_members();
         let request = MakeBackup { fleet: false, kit_key: claim.backup_key.clone() };
         server.connect(self.claimed)?.back_up_for(&made.0, request)?;
+        // The last sample may be from before a recovery. The lost majority's backups would then expire as this cluster's.
+        let status = server.connect(self.claimed)?.status()?;
+        lock(&server.backups).observe(&status, &server.settings);
         let header = describe_backup(&made.0).map_err(Error::file(&made.0))?;
         let position = header.position.ok_or_else(|| {
             Error::Failed("its HSM runs an older version: restart the server".into())
