@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::fs::Access;
-use rustix::io::Errno;
+
 use strongroom_aws::storage::{Storage, StorageLocation};
 use strongroom_provisioner::{Error, Result};
 
@@ -164,8 +164,9 @@ impl DestinationProbe {
         let (name, wanted) = (name.clone(), directory.to_owned());
         let write = move |storage: &Storage| {
             let parent = nearest_existing(storage, &wanted);
-            if matches!(storage, Storage::Directory { .. }) && Path::new(&parent).is_file() {
-                return Err(Errno::NOTDIR.into());
+            if matches!(storage, Storage::Directory { .. }) {
+                // A file in its place is then "not a directory", rather than one that "exists".
+                Path::new(&parent).join(".").metadata()?;
             }
             storage.write(&join(&parent, &name), TEST_CONTENTS).map(|()| (parent, name))
         };
