@@ -13,7 +13,7 @@ SECONDS_MAX = 60
 SETTLING_SECONDS = 2
 GIVING_UP_SECONDS = 35
 """The operator gives an HSM up at once only if one is known to be lost."""
-NO_CURES = re.compile(r"strongroom (status|doctor|server|console|down)\b|--raise|SERVER…|other\.backup")
+NO_CURES = re.compile(r"strongroom (status|doctor|server|console|down)\b|--raise|SERVER…|replace NAME|other\.backup")
 
 
 def printed_commands(text):
@@ -36,7 +36,9 @@ def complaint(deployment):
 
 def delay(deployment, command):
     is_any_lost = any(not (hsm.has_secrets() and hsm.current_at) for hsm in deployment.members)
-    return GIVING_UP_SECONDS if re.search("recover|replace|--force", command) and not is_any_lost else SETTLING_SECONDS
+    names_member = any({hsm.id, hsm.name} & set(shlex.split(command)) for hsm in deployment.members)
+    gives_up = "recover" in command or (names_member and re.search("replace|--force", command))
+    return GIVING_UP_SECONDS if gives_up and not is_any_lost else SETTLING_SECONDS
 
 
 def run_cure(deployment, command):

@@ -164,10 +164,13 @@ def upgrade(cluster, random):
 
 def renew(cluster, random):
     def undone():
-        return certificate.read_bytes() == old and not cluster.needs_cure and "operator.crt is the old one"
+        return certificates() <= old and not cluster.needs_cure and "operator.crt is the old one"
 
-    certificate = Path(cluster.directory, "operator.crt")
-    old = certificate.read_bytes()
+    def certificates():
+        """The command may run in a copy of the directory."""
+        return {file.read_bytes() for file in Path().glob("*/operator.crt")}
+
+    old = certificates()
     return Command(["renew"], undone=undone, runs_alone=random.random() < 0.5)
 
 
