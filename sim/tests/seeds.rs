@@ -146,7 +146,7 @@ fn faults_of_a_kit_rotation_are_noticed() {
     for (mutant, expected) in selected([
         (Mutant::BackupNeedsCertificate, "backups have stopped"),
         (Mutant::GatewayResetByAdmin, "a repeated command does not finish"),
-        (Mutant::UnreportedOldLogins, "after a rotation, an earlier login"),
+        (Mutant::UnreportedOldLogins, "all commands have succeeded, but old logins"),
     ]) {
         let problem = mutant::noticed(Some(mutant), "owner", 1, 40).map(|(_, problem)| problem);
         assert!(
