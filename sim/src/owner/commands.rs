@@ -1,7 +1,9 @@
 //! One run of the owner's program: it brings its directory up to date, or rebuilds it, and then runs the planner.
 
 use strongroom_description::{GatewayKind, ServerLocation};
-use strongroom_planner::{Command, Refusal, Request, Setup, Stopped, is_unfounded, membership};
+use strongroom_planner::{
+    Command, CommandError, Refusal, Request, SetupRequest, is_unfounded, membership,
+};
 
 use super::executor::SimulatedExecutor;
 use super::site::{Kit, Site, location};
@@ -41,7 +43,7 @@ impl Task {
 
 /// How a command has ended.
 #[derive(Debug)]
-pub(super) enum Exit {
+pub(super) enum CommandResult {
     Done,
     Killed,
     Refused(Refusal),
@@ -52,17 +54,19 @@ fn locations(names: &[String]) -> Vec<ServerLocation> {
 }
 
 /// Runs a task's command in a directory, and kills it after so many steps.
-pub(super) fn run(site: &Site, directory: usize, task: &Task, steps: usize) -> Exit {
+pub(super) fn run(site: &Site, directory: usize, task: &Task, steps: usize) -> CommandResult {
     site.world.trace.note(format_args!("directory {directory} runs {task:?}"));
     let obeyed = site.read(Kit::of).flatten().unwrap_or(Kit(1));
     let mut executor = SimulatedExecutor::new(site, directory, obeyed, steps);
     let exit = match open(&mut executor, task)
         .map(|command| strongroom_planner::run(&mut executor, &Request { command, has_kit: true }))
     {
-        Ok(Ok(())) => Exit::Done,
-        _ if executor.steps_left == 0 => Exit::Killed,
-        Ok(Err(Stopped::Failed(_))) => Exit::Killed,
-        Err(refusal) | Ok(Err(Stopped::Refused(refusal, _))) => Exit::Refused(refusal),
+        Ok(Ok(())) => CommandResult::Done,
+        _ if executor.steps_left == 0 => CommandResult::Killed,
+        Ok(Err(CommandError::Failed(_))) => CommandResult::Killed,
+        Err(refusal) | Ok(Err(CommandError::Refused(refusal, _))) => {
+            CommandResult::Refused(refusal)
+        }
     };
     site.world.trace.note(format_args!("directory {directory}: {exit:?}"));
     exit
@@ -97,7 +101,7 @@ fn open(executor: &mut SimulatedExecutor, task: &Task) -> Result<Command, Refusa
     Ok(match task.clone() {
         Task::Init(_) => {
             let gateways = vec![(GatewayKind::Kms, Vec::new())];
-            Command::Init(Setup {
+            Command::Init(SetupRequest {
                 servers: named,
                 gateways,
                 pin: false,

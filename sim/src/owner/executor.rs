@@ -9,8 +9,8 @@ use prost::Message as _;
 use strongroom_cluster::Node;
 use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
 use strongroom_planner::{
-    Directory, Effect, Executor, FailureKind, Observation, ObservedServer, RotationStep, SetupStep,
-    Step, Target, UpgradeStep, records,
+    DirectoryState, Executor, FailureKind, Observation, ObservedServer, RotationStep, SetupStep,
+    Step, StepEffect, Target, UpgradeStep, records,
 };
 use strongroom_vault::{Command, Entry, MajorityContact, Outcome, Replicator as _, State};
 use strongroom_wire::ownership::{FormerIdentity, KitRotation, Ownership};
@@ -73,9 +73,7 @@ impl SimulatedExecutor {
         let is_stored = found.is_some();
         let description = found.unwrap_or_else(|| ClusterDescription::new(CLUSTER_ID, false));
         let mut servers: Vec<ObservedServer> = Vec::new();
-        for location in
-            description.hsms.iter().filter_map(HsmDescription::location).chain(locations)
-        {
+        for location in description.locations().chain(locations) {
             let new_machine = |erasures| {
                 *self.new_machines.entry((location.name.clone(), erasures)).or_insert_with(|| {
                     let mut site = self.site.lock();
@@ -88,7 +86,7 @@ impl SimulatedExecutor {
                 servers.push(ObservedServer { location: location.clone(), state });
             }
         }
-        let directory = Directory { description, is_stored, ..Directory::default() };
+        let directory = DirectoryState { description, is_stored, ..DirectoryState::default() };
         Observation {
             directory,
             servers,
@@ -101,7 +99,7 @@ impl SimulatedExecutor {
         self.site.lock().directories[self.directory].description = Some(description.clone());
     }
 
-    fn run_step(&self, step: &Step, state: &Observation) -> StepResult<Effect> {
+    fn run_step(&self, step: &Step, state: &Observation) -> StepResult<StepEffect> {
         let kit =
             if self.rotates && !state.obeys_former_kit { self.kit.successor() } else { self.kit };
         let (site, session) =
@@ -140,7 +138,7 @@ impl SimulatedExecutor {
                 let written = (servers.clone(), *generation);
                 let former =
                     site.lock().directories[self.directory].client_config.replace(written.clone());
-                return Ok(Effect::of(former != Some(written)));
+                return Ok(StepEffect::of(former != Some(written)));
             }
             Step::BackUp => wait_for(|| checks::can_back_up(site).then_some(()))
                 .ok_or_else(|| failure("no backup can be made"))?,
@@ -150,13 +148,13 @@ impl SimulatedExecutor {
             Step::Rotation(step) => session.run_rotation_step(step)?,
             Step::Upgrade(UpgradeStep::Restart(target)) => session.restart(target)?,
             Step::Upgrade(UpgradeStep::SetLevel { raise: true }) => session.raise_level()?,
-            Step::Report { .. } if step.to_string().contains("has kept its key") => {
+            Step::Report { topic, .. } if topic == Step::KEPT_KEY => {
                 site.lock().has_reported_kept_key = true
             }
             // The others print, ask or check, or write files that no other step reads.
             _ => {}
         }
-        Ok(Effect::Changed)
+        Ok(StepEffect::Changed)
     }
 
     fn check_is_alive(&self) -> StepResult {
@@ -185,7 +183,7 @@ impl Executor for SimulatedExecutor {
         Ok(observation)
     }
 
-    fn execute(&mut self, step: &Step, state: &Observation) -> StepResult<Effect> {
+    fn execute(&mut self, step: &Step, state: &Observation) -> StepResult<StepEffect> {
         self.check_is_alive()?;
         self.steps_left -= 1;
         let result = self.run_step(step, state);

@@ -17,7 +17,7 @@ const GATEWAY: GatewayKind = GatewayKind::Kms;
 const OWN_PASSWORD: &str = "the leaver's own";
 
 /// The ways in that a leaver has.
-pub(super) struct Leaver {
+pub(super) struct DepartingHolder {
     /// As the gateways' user.
     login: Option<Client>,
     passwords: [String; 2],
@@ -26,7 +26,7 @@ pub(super) struct Leaver {
     owner: Option<OwnerId>,
 }
 
-impl Leaver {
+impl DepartingHolder {
     /// Logs in, and perhaps puts obstacles in the rotation's way.
     pub(super) fn prepare(site: &Site, kit: Kit, rng: &mut SeededRng) -> Self {
         let known = kit.gateway_password(site.read(|state| state.generation()).unwrap_or_default());

@@ -61,6 +61,7 @@ impl Session<'_> {
             && !claim.is_zeroised
             && claim.hsm.is_some_and(|it| it.ended().is_none());
         if has_keys && !force {
+            self.site.lock().refused_erasure = Some(target.location.name.clone());
             return Err(failure(format_args!("{target} has keys")));
         }
         self.site.erase(&target.location.name);

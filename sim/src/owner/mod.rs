@@ -23,14 +23,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_planner::Reason;
+use strongroom_planner::RefusalReason;
 use strongroom_vault::LEVEL;
 use strongroom_vault::level::RECORDS_OWNER_COMMANDS;
 use tokio::task::JoinHandle;
 
-use self::commands::{Exit, Task};
+use self::commands::{CommandResult, Task};
 use self::executor::wait_for;
-use self::leaver::Leaver;
+use self::leaver::DepartingHolder;
 use self::observer::ownership;
 use self::site::{Kit, Site};
 use crate::lockstep::{self, block_on, pass};
@@ -193,7 +193,7 @@ impl Operator {
     }
 
     fn rotate_kit(&mut self, old: Kit) -> bool {
-        let leaver = Leaver::prepare(&self.site, old, &mut self.rng);
+        let leaver = DepartingHolder::prepare(&self.site, old, &mut self.rng);
         let (rotation, members) = (Task::RotateKit(old), self.site.members());
         self.run_with_faults(&rotation);
         if self.rng.chance(200) {
@@ -293,7 +293,7 @@ impl Operator {
             0..4 => drop(run(&self.site, usize::try_from(self.rng.between(1, 20)).unwrap_or(1))),
             // Each command gets one step further than the last.
             4 => drop((1..).find(|steps| {
-                !matches!(run(&self.site, *steps), Exit::Killed) || !self.check_backups()
+                !matches!(run(&self.site, *steps), CommandResult::Killed) || !self.check_backups()
             })),
             5..7 if !is_init => {
                 // Real servers let only one upgrade run.
@@ -351,38 +351,41 @@ impl Operator {
         let directory = if matches!(task, Task::Init(_)) { 0 } else { self.any_directory() };
         let (mut task, mut last) = (task.clone(), None);
         for _ in 0..REPEATS_MAX {
-            let Exit::Refused(refusal) = commands::run(&self.site, directory, &task, NEVER_KILLED)
+            let CommandResult::Refused(refusal) =
+                commands::run(&self.site, directory, &task, NEVER_KILLED)
             else {
                 return Some(directory);
             };
             let level = self.site.read(|state| state.level());
+            let refused_erasure = self.site.lock().refused_erasure.take();
             match (refusal.reason, &task) {
-                (Reason::UnknownServer, Task::Replace { new, .. }) => {
+                (RefusalReason::UnknownServer, Task::Replace { new, .. }) => {
                     task = Task::Add(vec![new.clone()])
                 }
                 // It has left, and this directory has never known it, or not how.
-                (Reason::UnknownServer | Reason::InvalidRequest, Task::Leave { .. }) => {
-                    task = Task::Renew
-                }
-                (Reason::InvalidRequest, Task::Replace { new, .. }) => {
+                (
+                    RefusalReason::UnknownServer | RefusalReason::InvalidRequest,
+                    Task::Leave { .. },
+                ) => task = Task::Renew,
+                (RefusalReason::InvalidRequest, Task::Replace { new, .. }) => {
                     task = Task::Add(vec![new.clone()])
                 }
                 // Below level 4 the cluster does not know that the new server is the old one's successor.
-                (Reason::ServerInUse, Task::Replace { old_id, force, .. })
+                (RefusalReason::ServerInUse, Task::Replace { old_id, force, .. })
                     if level < Some(RECORDS_OWNER_COMMANDS) =>
                 {
                     task = Task::Leave { hsm_id: old_id.clone(), force: *force }
                 }
                 // Nor that a server which was off during its removal may be erased.
-                (Reason::StepFailed, Task::Add(_) | Task::Replace { .. })
+                (RefusalReason::StepFailed, Task::Add(_) | Task::Replace { .. })
                     if level < Some(RECORDS_OWNER_COMMANDS)
-                        && refusal.message.ends_with("has keys")
+                        && refused_erasure.as_ref() == task.joining().first()
                         && !self.site.members().contains_key(&task.joining()[0]) =>
                 {
                     self.site.wipe(&task.joining()[0])
                 }
                 // The directory was lost before most servers were claimed, so the owner begins again.
-                (Reason::NoLeader, Task::Init(names))
+                (RefusalReason::NoLeader, Task::Init(names))
                     if self.has_lost_directory
                         && names
                             .iter()
@@ -394,11 +397,13 @@ impl Operator {
                     names.iter().for_each(|it| self.site.wipe(it));
                     self.site.lock().saved_kit = None;
                 }
-                (Reason::JoinUnfinished, _) => self.give_up_abandoned_servers(task.joining()),
-                (Reason::StepFailed, _) if level < Some(LEVEL) => {
+                (RefusalReason::JoinUnfinished, _) => {
+                    self.give_up_abandoned_servers(task.joining())
+                }
+                (RefusalReason::StepFailed, _) if level < Some(LEVEL) => {
                     drop(commands::run(&self.site, directory, &self.upgrade(), NEVER_KILLED))
                 }
-                (Reason::ServerInUse, _) => self.remove_members_without_data(),
+                (RefusalReason::ServerInUse, _) => self.remove_members_without_data(),
                 _ => {}
             }
             last = Some(refusal);

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use prost::Message as _;
 use strongroom_cluster::{MemberRole, Node};
-use strongroom_planner::{ClaimedServer, HsmReport, ServerState, Unavailable};
+use strongroom_planner::{ClaimedServer, HsmReport, ServerState, UnavailableReason};
 use strongroom_protocols::server::ServerInfo;
 use strongroom_vault::level::OWNER_RESETS_GATEWAY_USERS;
 use strongroom_vault::{Departure, MajorityContact, NodeId, Phase, Replicator as _, State};
@@ -27,7 +27,7 @@ pub(super) fn observe(
 ) -> ServerState {
     let server = site.server(name);
     if server.is_off {
-        return ServerState::Unreachable(Unavailable(format!("{name} is off")));
+        return ServerState::Unreachable(UnavailableReason(format!("{name} is off")));
     }
     let Some(claim) = server.claim else {
         let machine = new_machine(server.erasures);
@@ -36,7 +36,7 @@ pub(super) fn observe(
     if claim.kit != kit {
         return ServerState::Refusing(
             RefusalKind::OtherKit,
-            Unavailable(format!("{name} obeys another kit")),
+            UnavailableReason(format!("{name} obeys another kit")),
         );
     }
     let info = ServerInfo {
@@ -48,7 +48,7 @@ pub(super) fn observe(
         ..ServerInfo::default()
     };
     let hsm = report(site, &claim, kit)
-        .ok_or_else(|| Unavailable(format!("the HSM of {name} does not run")));
+        .ok_or_else(|| UnavailableReason(format!("the HSM of {name} does not run")));
     ServerState::Claimed(
         ClaimedServer { hsm_id: claim.hsm_id(), address: address(claim.machine), info, hsm }.into(),
     )

@@ -103,6 +103,8 @@ pub(super) struct SiteState {
     pub saved_kit: Option<Kit>,
     /// Whether a command has said that a forced removal has brought no new key.
     pub has_reported_kept_key: bool,
+    /// The server that has last refused to be erased, because it has keys.
+    pub refused_erasure: Option<String>,
     /// The log level that the program on the servers knows.
     pub installed_level: u32,
     /// What `kit rotate` has printed last.

@@ -3,7 +3,7 @@
 use cryptoki_sys::{CKR_OK, CKR_PIN_INCORRECT};
 use strongroom_description::GatewayKind;
 use strongroom_planner::gateways::known_generation;
-use strongroom_planner::{Effect, FailureKind, GatewayStep, Observation};
+use strongroom_planner::{FailureKind, GatewayStep, Observation, StepEffect};
 use strongroom_vault::{Command, Replicator as _};
 use strongroom_wire::message::{self, Operation, Role};
 
@@ -90,7 +90,7 @@ impl Session<'_> {
         &self,
         (kind, step): (GatewayKind, &GatewayStep),
         state: &Observation,
-    ) -> StepResult<Effect> {
+    ) -> StepResult<StepEffect> {
         let password = |generation: &u64| self.kit.gateway_password(*generation);
         let needs_admin = self.site.world.mutant() == Some(Mutant::GatewayResetByAdmin);
         match step {
@@ -111,7 +111,8 @@ impl Session<'_> {
             // No gateway runs here, so only their logins count.
             GatewayStep::CreateAccount { generation }
             | GatewayStep::EnrolKey { generation, .. } => {
-                return gateway(self.site, kind, &password(generation)).map(|_| Effect::Unchanged);
+                return gateway(self.site, kind, &password(generation))
+                    .map(|_| StepEffect::Unchanged);
             }
             GatewayStep::Configure(target, info) => {
                 self.reach(target)?;
@@ -126,10 +127,10 @@ impl Session<'_> {
                 )?;
             }
         }
-        Ok(Effect::Changed)
+        Ok(StepEffect::Changed)
     }
 
-    fn move_password(&self, kind: GatewayKind, known: u64, wanted: u64) -> StepResult<Effect> {
+    fn move_password(&self, kind: GatewayKind, known: u64, wanted: u64) -> StepResult<StepEffect> {
         let (kit, former) = (self.kit, Kit(self.kit.0 - 1));
         let earlier =
             [(former, known), (kit, known)].into_iter().filter(|_| known != 0 && known != wanted);
@@ -149,7 +150,7 @@ impl Session<'_> {
                 || call(&mut client, &|| rotate_password(kind, &kit.gateway_password(wanted)))
                     .is_ok()
             {
-                return Ok(Effect::of(!is_wanted));
+                return Ok(StepEffect::of(!is_wanted));
             }
         }
         Err(StepError(FailureKind::GatewayLogin, "no password works".to_owned()))

@@ -1,9 +1,9 @@
 //! The client for a seal's two calls to a service with AWS's KMS API: Encrypt and Decrypt.
 
-use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -136,44 +136,70 @@ impl KmsClient {
         let body =
             body.into_with_config().limit(RESPONSE_BYTES_MAX).read_to_vec().map_err(unreachable)?;
         let body = Zeroizing::new(body);
-        let key = serde_json::from_slice(&body)
-            .map(|UsedKey { arn }| arn.chars().take(MESSAGE_CHARS_MAX).collect());
+        let key = serde_json::from_slice(&body).map(|UsedKey { arn }| truncate(&arn));
         parse_response(head.status.as_u16(), &body, member)
             .map(|bytes| (bytes, key.unwrap_or_default()))
             .map_err(|problem| {
                 let error =
                     io::Error::other(format!("{operation} at {} failed: {problem}", self.endpoint));
-                if problem.contains("AccessDenied") {
-                    self.provider.explain_denial(error)
-                } else {
-                    error
-                }
+                if problem.is_denial() { self.provider.explain_denial(error) } else { error }
             })
+    }
+}
+
+/// A response without the wanted member.
+#[derive(Debug)]
+pub enum KmsError {
+    /// The service's error.
+    Service {
+        /// Its `__type`.
+        code: String,
+        /// May be empty.
+        message: String,
+    },
+    /// The HTTP status of something that is no KMS response.
+    Malformed(u16),
+}
+
+impl KmsError {
+    /// A code may have a namespace before `#`.
+    fn is_denial(&self) -> bool {
+        let Self::Service { code, .. } = self else { return false };
+        matches!(code.rsplit('#').next(), Some("AccessDenied" | "AccessDeniedException"))
+    }
+}
+
+impl fmt::Display for KmsError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Service { code, message } if message.is_empty() => f.write_str(code),
+            Self::Service { code, message } => write!(f, "{code}: {message}"),
+            Self::Malformed(status) => write!(f, "HTTP status {status} without a KMS response"),
+        }
     }
 }
 
 /// One binary member of a response.
 ///
 /// # Errors
-/// The service's error.
+/// If the response lacks it.
 pub fn parse_response(
     status: u16,
     body: &[u8],
     member: &str,
-) -> Result<Zeroizing<Vec<u8>>, String> {
+) -> Result<Zeroizing<Vec<u8>>, KmsError> {
     let body: Value = serde_json::from_slice(body).unwrap_or_default();
     let text = |name: &str| body.get(name).and_then(Value::as_str);
     if let (200, Some(Ok(bytes))) = (status, text(member).map(|it| STANDARD.decode(it))) {
         return Ok(bytes.into());
     }
-    let code =
-        text("__type").ok_or_else(|| format!("HTTP status {status} without a KMS response"))?;
+    let code = text("__type").ok_or(KmsError::Malformed(status))?;
     let message = text("message").or(text("Message")).unwrap_or_default().trim_end_matches('.');
-    Err(format!("{code}: {message}")
-        .trim_end_matches(": ")
-        .chars()
-        .take(MESSAGE_CHARS_MAX)
-        .collect())
+    Err(KmsError::Service { code: truncate(code), message: truncate(message) })
+}
+
+fn truncate(text: &str) -> String {
+    text.chars().take(MESSAGE_CHARS_MAX).collect()
 }
 
 fn is_loopback(endpoint: &Uri) -> bool {

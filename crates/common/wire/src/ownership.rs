@@ -102,13 +102,17 @@ pub struct PlannedServer {
 }
 
 impl UnfinishedCommand {
+    /// The servers that it is yet to make members.
+    pub fn not_joined(&self, members: &[MemberStatus]) -> impl Iterator<Item = &PlannedServer> {
+        self.joining.iter().filter(|server| members.iter().all(|it| it.name != server.name))
+    }
+
     /// Whether it changes only the members, and these are as it wants them. What follows such a change, the cluster
     /// reports by itself.
     #[must_use]
     pub fn is_complete(&self, members: &[MemberStatus]) -> bool {
-        let is_member = |server: &PlannedServer| members.iter().any(|it| it.name == server.name);
         self.kind() == CommandKind::Members
-            && self.joining.iter().all(is_member)
+            && self.not_joined(members).next().is_none()
             && self.leaving.iter().all(|old| members.iter().all(|it| it.hsm_id != old.hsm_id))
     }
 }
@@ -128,6 +132,14 @@ pub struct NamedCredential {
     /// In seconds since 1970.
     #[prost(uint64, tag = "4")]
     pub expires: u64,
+}
+
+impl NamedCredential {
+    /// Whether it expires within 30 days of `now`, in seconds since 1970. Later than that, nobody has missed it.
+    #[must_use]
+    pub fn is_near_expiry(&self, now: u64) -> bool {
+        self.expires.abs_diff(now) < 30 * 86_400
+    }
 }
 
 /// All that servers need to obey a new kit. One entry has it, so no server is left with the old one.

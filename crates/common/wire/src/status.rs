@@ -200,6 +200,12 @@ pub struct StatusReply {
 }
 
 impl StatusReply {
+    /// Whether the HSM runs version 0.5.0 or a later one, which know level 4.
+    #[must_use]
+    pub fn is_at_least_0_5_0(&self) -> bool {
+        self.level_known >= 4
+    }
+
     /// The cluster's [`BackupPosition::lineage`].
     #[must_use]
     pub fn lineage_id(&self) -> u64 {

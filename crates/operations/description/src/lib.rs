@@ -137,6 +137,9 @@ pub struct PendingRemoval {
     /// Take no receipt even if it would give one, so that the cluster gets a new key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub distrusted: bool,
+    /// The generation of the cluster's key that a distrusted HSM has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generation: Option<u64>,
     /// `hsm-…` that takes its place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<String>,
@@ -150,7 +153,7 @@ pub struct UnknownHsm(pub String);
 impl PendingRemoval {
     /// For an HSM that may be lost.
     pub fn forced(successor: Option<String>) -> Self {
-        Self { force: true, distrusted: false, successor }
+        Self { force: true, successor, ..Self::default() }
     }
 }
 
@@ -175,6 +178,11 @@ impl ClusterDescription {
         Self { cluster_id: cluster_id.to_owned(), fips, ..Self::default() }
     }
 
+    /// Where its servers are.
+    pub fn locations(&self) -> impl Iterator<Item = &ServerLocation> {
+        self.hsms.iter().filter_map(HsmDescription::location)
+    }
+
     /// The HSM with this id.
     pub fn hsm(&self, hsm_id: &str) -> Result<&HsmDescription, UnknownHsm> {
         self.hsms
@@ -197,10 +205,15 @@ impl ClusterDescription {
     pub fn mark_for_removal(&mut self, hsm_id: &str, leaving: PendingRemoval) {
         if let Some(hsm) = self.hsms.iter_mut().find(|hsm| hsm.hsm_id == hsm_id) {
             // An interrupted `leave --force` must still end with a new key.
-            let distrusted = leaving.distrusted
-                || hsm.leaving.as_ref().is_some_and(|earlier| earlier.distrusted);
-            hsm.leaving =
-                Some(PendingRemoval { force: leaving.force || distrusted, distrusted, ..leaving });
+            let earlier = hsm.leaving.take().unwrap_or_default();
+            let distrusted = leaving.distrusted || earlier.distrusted;
+            let generation = earlier.generation.or(leaving.generation);
+            hsm.leaving = Some(PendingRemoval {
+                force: leaving.force || distrusted,
+                distrusted,
+                generation,
+                ..leaving
+            });
         }
     }
 

@@ -10,7 +10,7 @@ use strongroom_planner::gateways::{known_generation, password_generation};
 use strongroom_provisioner::driver;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_vault::level::OWNER_RESETS_GATEWAY_USERS;
-use strongroom_wire::ownership::{AccessList, PlannedServer};
+use strongroom_wire::ownership::AccessList;
 
 use crate::gateways::GatewayLogin;
 use crate::{CommandEnvironment, OwnerSession};
@@ -30,8 +30,7 @@ pub(crate) fn list(
         format!("an earlier copy of a disk works until `strongroom replace NAME --force{option}`");
     print_section(progress, ("servers", &cure), Ok(servers));
 
-    let is_member = |server: &&PlannedServer| members.iter().any(|it| it.name == server.name);
-    for server in state.unfinished().iter().flat_map(|it| &it.joining).filter(|it| !is_member(it)) {
+    for server in state.unfinished().iter().flat_map(|it| it.not_joined(members)) {
         let name = escape::line(&server.name);
         progress.line(format_args!(
             "  ! {name} has not joined. If it is claimed, it stays under the old kit"

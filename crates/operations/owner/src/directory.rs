@@ -7,7 +7,7 @@ use strongroom_kit::RecoveryKit;
 use strongroom_kit::callers::{Caller, CallerRole};
 use strongroom_pki::Certificate;
 use strongroom_planner::membership::{self, RefreshOutcome};
-use strongroom_planner::{Observation, Reason, is_set_up_unfinished, mismatches};
+use strongroom_planner::{Observation, RefusalReason, is_set_up_unfinished, mismatches};
 use strongroom_provisioner::certificates::{expiry, parse_certificate};
 use strongroom_provisioner::directory::{OwnerDir, create_private_dir};
 use strongroom_provisioner::driver;
@@ -166,8 +166,7 @@ pub fn rebuild(session: &OwnerSession, named: &[ServerLocation], progress: &Prog
     let locations: Vec<ServerLocation> = if named.is_empty() { from_kit() } else { named.to_vec() };
     let state = observe(owner_dir, &ClusterDescription::new(kit.cluster_id(), false), &locations)?;
     let description = membership::rebuild(&state, &locations).map_err(Error::Plan)?;
-    let members: Vec<_> =
-        description.hsms.iter().filter_map(HsmDescription::location).cloned().collect();
+    let members: Vec<_> = description.locations().cloned().collect();
     let state = observe(owner_dir, &description, &members)?;
     let description = membership::with_settings(&state, description);
     let names: Vec<_> = description.hsms.iter().map(HsmDescription::whereabouts).collect();
@@ -256,7 +255,7 @@ pub(crate) fn earlier_attempt(
         .find(|location| !state.description().hsms.iter().any(|hsm| hsm.is_on(location)))
     {
         Some(other) if !is_unfinished => Err(Error::Plan(
-            Reason::UnknownServer.with(mismatches::not_a_member(&state.directory, other)),
+            RefusalReason::UnknownServer.with(mismatches::not_a_member(&state.directory, other)),
         )),
         _ => Ok(Some(state.directory.description)),
     }

@@ -14,7 +14,7 @@ use strongroom_crypto::{Curve, Hash};
 use strongroom_description::{ClusterDescription, GatewayKind, ServerLocation};
 use strongroom_hsm::new_hsm_id;
 use strongroom_kit::{RecoveryKit, protect_memory};
-use strongroom_planner::{Command, Setup, SetupStep, is_unfounded};
+use strongroom_planner::{Command, SetupRequest, SetupStep, is_unfounded};
 use strongroom_provisioner::directory::{Login, OwnerDir};
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::reconcile::members::connect_to_leader;
@@ -220,12 +220,12 @@ pub(crate) fn new_cluster_id() -> Result<String> {
 }
 
 impl NewClusterSettings {
-    pub(crate) fn to_setup(&self) -> Setup {
-        Setup {
+    pub(crate) fn to_setup(&self) -> SetupRequest {
+        SetupRequest {
             servers: self.servers.clone(),
             gateways: self.gateways.clone(),
             pin: self.pin,
-            ..Setup::default()
+            ..SetupRequest::default()
         }
     }
 

@@ -9,7 +9,8 @@ use strongroom_kit::RecoveryKit;
 use strongroom_pki::calendar;
 use strongroom_planner::membership::describe;
 use strongroom_planner::{
-    ClaimedServer, Directory, HsmReport, Observation, ObservedServer, ServerState, Unavailable,
+    ClaimedServer, DirectoryState, HsmReport, Observation, ObservedServer, ServerState,
+    UnavailableReason,
 };
 use strongroom_protocols::server::{ServerRequest, server_fingerprint};
 use strongroom_provisioner::admin::{AdminClient, impairment};
@@ -36,9 +37,9 @@ pub(crate) struct Observer {
 }
 
 /// The directory as the planner sees it. `unstored` stands for a description that it does not have yet.
-pub(crate) fn directory(dir: &OwnerDir, unstored: &ClusterDescription) -> Result<Directory> {
+pub(crate) fn directory(dir: &OwnerDir, unstored: &ClusterDescription) -> Result<DirectoryState> {
     let found = dir.find()?;
-    Ok(Directory {
+    Ok(DirectoryState {
         is_stored: found.is_some(),
         description: found.unwrap_or_else(|| unstored.clone()),
         path: dir.dir().display().to_string(),
@@ -51,7 +52,7 @@ impl Observer {
     pub(crate) fn observe<'a>(
         &mut self,
         (dir, kit): (&OwnerDir, Option<&RecoveryKit>),
-        directory: Directory,
+        directory: DirectoryState,
         locations: impl IntoIterator<Item = &'a ServerLocation>,
     ) -> Result<Observation> {
         self.slow_failures.retain(|(_, until)| Instant::now() < *until);
@@ -132,12 +133,12 @@ fn ask(
             Err(error),
         ),
     };
-    let hsm = hsm.map_err(|error| Unavailable(error.to_string()));
+    let hsm = hsm.map_err(|error| UnavailableReason(error.to_string()));
     Ok(ServerState::Claimed(ClaimedServer { hsm_id, address, info, hsm }.into()))
 }
 
 fn failure(error: Error) -> ServerState {
-    let problem = Unavailable(error.to_string());
+    let problem = UnavailableReason(error.to_string());
     match error {
         Error::ServerUnreachable { .. } => ServerState::Unreachable(problem),
         _ => ServerState::Refusing(error.refusal_kind(), problem),

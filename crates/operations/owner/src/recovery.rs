@@ -1,6 +1,5 @@
 //! What `strongroom recover` does for a cluster of servers, before and after the recovery itself.
 
-use strongroom_description::HsmDescription;
 use strongroom_planner::Command;
 use strongroom_provisioner::backup_files::BackupName;
 use strongroom_provisioner::directory::OwnerDir;
@@ -27,8 +26,7 @@ pub fn check(owner_dir: &OwnerDir, progress: &Progress) -> Result {
     };
     let reports = || statuses.iter().flatten().filter_map(|it| it.backups.as_ref());
 
-    let named =
-        description.hsms.iter().filter_map(HsmDescription::location).map(ToString::to_string);
+    let named = description.locations().map(ToString::to_string);
     let diverged = reports().flat_map(|it| &it.diverged).flat_map(|it| it.servers.clone());
     let others = other_clusters::responding(
         owner_dir,

@@ -7,14 +7,14 @@ use strongroom_description::{GatewayKind, HsmDescription};
 use strongroom_files::escape::shell_quote;
 use strongroom_kit::{KitHolders, RecoveryKit};
 use strongroom_planner::gateways::password_generation;
-use strongroom_planner::{Command, Effect, Observation, Reason, Refusal, RotationStep};
+use strongroom_planner::{Command, Observation, Refusal, RefusalReason, RotationStep, StepEffect};
+use strongroom_protocols::message_kinds::former_kit_clients;
 use strongroom_provisioner::admin::ownership_of;
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::ServerClient;
 use strongroom_provisioner::reconcile::members::connect_to_leader;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
-use strongroom_wire::health::ProblemKind;
 use strongroom_wire::ownership::{FormerIdentity, KitRotation};
 
 use crate::executor::{CommandExecutor, misplaced};
@@ -84,15 +84,17 @@ pub fn begin(
     executor.rotation = Some(RotationContext { file, holders, new: &new });
     let result = executor.run(command);
     if let Err(Error::Plan(Refusal {
-        reason: Reason::RotationPending | Reason::ServerUnavailable | Reason::JoinUnfinished,
+        reason:
+            RefusalReason::RotationPending
+            | RefusalReason::ServerUnavailable
+            | RefusalReason::JoinUnfinished,
         ..
     })) = result
         && owner_dir.is_dry_run()
     {
         // `status` refers to this list, also while no rotation can begin.
         let description = old.dir.description()?;
-        let servers: Vec<_> =
-            description.hsms.iter().filter_map(HsmDescription::location).cloned().collect();
+        let servers: Vec<_> = description.locations().cloned().collect();
         access::list(&old, &directory::observe(&old.dir, &description, &servers)?, environment)?;
     }
     result?;
@@ -143,7 +145,7 @@ pub(crate) fn run_step(
     (session, context): (&OwnerSession, Option<&RotationContext<'_>>),
     state: &Observation,
     environment: CommandEnvironment<'_>,
-) -> Result<Effect> {
+) -> Result<StepEffect> {
     let CommandEnvironment { prompts, progress, records } = environment;
     let kmip = || GatewayLogin::current(session, GatewayKind::Kmip);
     match step {
@@ -157,18 +159,14 @@ pub(crate) fn run_step(
             commit(session, &new.kit, &state.description().hsms, progress)?
         }
         RotationStep::PrepareKmipCa => {
-            return records.prepare_kmip_ca(kmip()?, &session.kit.id()).map(Effect::of);
+            return records.prepare_kmip_ca(kmip()?, &session.kit.id()).map(StepEffect::of);
         }
         RotationStep::WriteKmipCa if session.kit.predecessor().is_none() => {}
         RotationStep::WriteKmipCa => write_kmip_ca(session, records)?,
         RotationStep::PrintNextSteps => print_next_steps(&session.dir, state, progress),
         RotationStep::ConfirmClients => {
-            for problem in state
-                .members()
-                .flat_map(|it| it.status.problems_of(ProblemKind::KitRotationPending))
-            {
-                progress.line(problem.message.split(": ").next().unwrap_or_default());
-            }
+            let problems = state.members().flat_map(|it| &it.status.problems);
+            problems.filter_map(former_kit_clients).for_each(|it| progress.line(it));
             prompts.confirm(
                 "Clients that lack the new files will fail to connect. Do all have them?",
             )?
@@ -188,7 +186,7 @@ pub(crate) fn run_step(
             ));
         }
     }
-    Ok(Effect::Changed)
+    Ok(StepEffect::Changed)
 }
 
 /// The step after which the old kit no longer counts.

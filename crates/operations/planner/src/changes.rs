@@ -3,9 +3,9 @@
 use strongroom_description::{HsmDescription, PendingRemoval, ServerLocation};
 use strongroom_wire::admin::HsmState;
 
-use crate::enrolment::{Enrolment, check_locations};
+use crate::enrolment::{EnrolmentRequest, check_locations};
 use crate::members::has_joined;
-use crate::planner::{LEADER_TIMEOUT, Need, Planner, Reword as _};
+use crate::planner::{LEADER_TIMEOUT, MapRefusal as _, Need, Planner};
 use crate::refusal::refuse;
 use crate::{Condition, ServerState, Step, Target, mismatches, records};
 
@@ -17,7 +17,7 @@ impl Planner<'_> {
         for location in locations {
             self.enrol(
                 self.description().clone(),
-                &Enrolment { location, replaces: None, record: &record },
+                &EnrolmentRequest { location, replaces: None, record: &record },
             )?;
         }
         self.reconcile()?;
@@ -57,7 +57,8 @@ impl Planner<'_> {
             return self.add(std::slice::from_ref(new));
         }
         let record = records::of_replace(old, new, is_distrusted);
-        let enrolment = Enrolment { location: new, replaces: Some(&old.hsm_id), record: &record };
+        let enrolment =
+            EnrolmentRequest { location: new, replaces: Some(&old.hsm_id), record: &record };
         let mut marked = self.description().clone();
         if is_healthy && !is_same_machine {
             // It can give a receipt for its secrets, and the cluster is never short of a member.
@@ -77,7 +78,7 @@ impl Planner<'_> {
         }
         marked.mark_for_removal(
             &old.hsm_id,
-            PendingRemoval { force: true, distrusted: is_distrusted, successor: None },
+            PendingRemoval { force: true, ..self.removal_of(old, is_distrusted) },
         );
         if is_same_machine && !marked.staying().iter().any(|hsm| hsm.is_on(new)) {
             // It takes a token again only once it is erased.
@@ -210,10 +211,7 @@ impl Planner<'_> {
         if let Some(hsm) = initial.find_hsm(name) {
             let (force, mut marked) =
                 (force || self.is_distrusted(hsm), self.description().clone());
-            marked.mark_for_removal(
-                &hsm.hsm_id,
-                PendingRemoval { force, distrusted: force, successor: None },
-            );
+            marked.mark_for_removal(&hsm.hsm_id, self.removal_of(hsm, force));
             self.save_with_record(marked, &records::of_leave(hsm, force))?;
         } else if initial.find_departed(name).is_some() || self.record_of_leaving(name).is_some() {
             // A server that never joined had no keys.

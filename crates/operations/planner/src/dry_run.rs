@@ -10,8 +10,8 @@ use strongroom_wire::message::{ClusterPhase, MemberRole};
 use strongroom_wire::ownership::{FormerIdentity, KitRotation};
 
 use crate::{
-    ClaimedServer, Effect, Executor, FailureKind, GatewayStep, HsmReport, Observation,
-    RotationStep, ServerState, SetupStep, Step, Target, Unavailable, is_member, records,
+    ClaimedServer, Executor, FailureKind, GatewayStep, HsmReport, Observation, RotationStep,
+    ServerState, SetupStep, Step, StepEffect, Target, UnavailableReason, is_member, records,
 };
 
 /// Longer than any wait: nothing changes by itself.
@@ -55,7 +55,7 @@ impl<E: Executor, F: FnMut(&Step)> Executor for DryRun<E, F> {
         Ok(predicted.clone())
     }
 
-    fn execute(&mut self, step: &Step, observation: &Observation) -> Result<Effect, E::Error> {
+    fn execute(&mut self, step: &Step, observation: &Observation) -> Result<StepEffect, E::Error> {
         if !matches!(step, Step::Report { .. }) {
             (self.announce)(step);
         }
@@ -76,7 +76,7 @@ impl<E: Executor, F: FnMut(&Step)> Executor for DryRun<E, F> {
 }
 
 /// Changes an observation as a step would.
-pub(crate) fn predict(state: &mut Observation, step: &Step) -> Effect {
+pub(crate) fn predict(state: &mut Observation, step: &Step) -> StepEffect {
     match step {
         Step::Save(description) | Step::Setup(SetupStep::CreateDirectory(description)) => {
             state.directory.description = ClusterDescription::clone(description);
@@ -128,11 +128,11 @@ pub(crate) fn predict(state: &mut Observation, step: &Step) -> Effect {
         Step::WriteClientConfig { .. }
         | Step::Rotation(RotationStep::PrepareKmipCa)
         | Step::Gateway(_, GatewayStep::EnrolKey { .. } | GatewayStep::MovePassword { .. }) => {
-            return Effect::Unchanged;
+            return StepEffect::Unchanged;
         }
         _ => {}
     }
-    Effect::Changed
+    StepEffect::Changed
 }
 
 fn for_members(state: &mut Observation, mut change: impl FnMut(&mut HsmReport)) {
@@ -172,7 +172,7 @@ fn claim(state: &mut Observation, target: &Target) {
             founds,
             ..ServerInfo::default()
         };
-        let hsm = Err(Unavailable(format!("the HSM of {target} is not started")));
+        let hsm = Err(UnavailableReason(format!("the HSM of {target} is not started")));
         *server = ServerState::Claimed(
             ClaimedServer { hsm_id: target.hsm_id.clone(), address, info, hsm }.into(),
         );

@@ -13,14 +13,15 @@ use crate::membership::describe;
 use crate::planner::{Need, Planner};
 use crate::refusal::refuse;
 use crate::{
-    ClaimedServer, Condition, Reason, Refusal, ServerState, Step, Target, mismatches, records,
+    ClaimedServer, Condition, Refusal, RefusalReason, ServerState, Step, Target, mismatches,
+    records,
 };
 
 /// The time for another command to admit the server that it has claimed.
 const OTHER_COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A server that a command wants in the cluster.
-pub(crate) struct Enrolment<'a> {
+pub(crate) struct EnrolmentRequest<'a> {
     pub location: &'a ServerLocation,
     /// The id of the HSM whose place it takes.
     pub replaces: Option<&'a String>,
@@ -33,7 +34,7 @@ impl Planner<'_> {
     pub(crate) fn enrol(
         &self,
         mut description: ClusterDescription,
-        enrolment: &Enrolment<'_>,
+        enrolment: &EnrolmentRequest<'_>,
     ) -> Need {
         let location = enrolment.location;
         if self.history.has_done(|step| matches!(step, Step::Claim(it) if it.location == *location))
@@ -107,7 +108,7 @@ impl Planner<'_> {
     fn update_entry(
         &self,
         hsm: &mut HsmDescription,
-        enrolment: &Enrolment<'_>,
+        enrolment: &EnrolmentRequest<'_>,
         address: std::net::IpAddr,
     ) -> Need {
         let (location, Some(server)) = (enrolment.location, &mut hsm.server) else { return Ok(()) };
@@ -132,7 +133,7 @@ impl Planner<'_> {
     /// Whether the cluster vouches for a claimed server that this directory does not know. A removed server's certificate
     /// admits it to nothing: it must prove a token like any other. So must one that another directory has claimed, since it
     /// may have joined and left meanwhile.
-    fn is_expected(&self, server: &ClaimedServer, enrolment: &Enrolment<'_>) -> bool {
+    fn is_expected(&self, server: &ClaimedServer, enrolment: &EnrolmentRequest<'_>) -> bool {
         let Some(leader) = self.state.leader() else { return false };
         if leader.status.members.iter().any(|it| it.hsm_id == server.hsm_id && !it.name.is_empty())
         {
@@ -142,7 +143,7 @@ impl Planner<'_> {
     }
 
     /// Whether `init` has yet to set the admin's password. Such a cluster has no keys, and has never removed a server.
-    fn is_new_cluster(&self, enrolment: &Enrolment<'_>) -> bool {
+    fn is_new_cluster(&self, enrolment: &EnrolmentRequest<'_>) -> bool {
         enrolment.record.kind() == CommandKind::Init
             && self.state.members().all(|it| it.status.phase() != ClusterPhase::Active)
     }
@@ -175,7 +176,7 @@ pub(crate) fn check_locations<'a>(
     locations: impl IntoIterator<Item = &'a ServerLocation>,
 ) -> Result<(), Refusal> {
     let locations: Vec<_> = locations.into_iter().collect();
-    let invalid = |message: String| Err(Reason::InvalidRequest.with(message));
+    let invalid = |message: String| Err(RefusalReason::InvalidRequest.with(message));
     if locations.len() > MEMBERS_MAX {
         return invalid(format!("a cluster has at most {MEMBERS_MAX} servers"));
     }

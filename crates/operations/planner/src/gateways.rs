@@ -9,9 +9,10 @@ use strongroom_protocols::server::GatewayInfo;
 use strongroom_vault::level::{HAS_WORKLOAD_LOGINS, OWNER_RESETS_GATEWAY_USERS};
 use strongroom_wire::admin::StatusReply;
 
-use crate::planner::{ATTEMPTS_MAX, Need, Planner, Reword as _};
+use crate::planner::{ATTEMPTS_MAX, MapRefusal as _, Need, Planner};
 use crate::{
-    ClaimedServer, Command, Decision, Effect, FailureKind, GatewayStep, Observation, Step, Target,
+    ClaimedServer, Command, Decision, FailureKind, GatewayStep, Observation, Step, StepEffect,
+    Target,
 };
 
 /// A certificate is replaced when less than this is left. It is above the time from which `status` warns.
@@ -95,7 +96,7 @@ impl Planner<'_> {
         let user = GatewayUser { kind, generation };
         // Also without a new generation: the user may be locked, or an admin may have changed the password.
         let moved = match self.last_reset(user) {
-            Some(_) => Effect::Unchanged,
+            Some(_) => StepEffect::Unchanged,
             None => self.as_gateway_user(
                 user,
                 Step::Gateway(kind, GatewayStep::MovePassword { generation }),
@@ -134,7 +135,7 @@ impl Planner<'_> {
                         .any(is_outdated)
             }
         };
-        if (has_old_logins || moved == Effect::Changed) && self.last_reset(user).is_none() {
+        if (has_old_logins || moved == StepEffect::Changed) && self.last_reset(user).is_none() {
             self.as_gateway_user(
                 user,
                 Step::Gateway(kind, GatewayStep::EndOldLogins { generation }),
@@ -159,7 +160,8 @@ impl Planner<'_> {
             && leader.members.iter().any(|member| member.hsm_id == hsm.hsm_id);
         let enrolment =
             Step::Gateway(kind, GatewayStep::EnrolKey { target: target.clone(), generation });
-        let has_new_key = takes_key && self.as_gateway_user(user, enrolment)? == Effect::Changed;
+        let has_new_key =
+            takes_key && self.as_gateway_user(user, enrolment)? == StepEffect::Changed;
         let present = info.gateways.iter().find(|it| it.kind == kind);
         let has_key = takes_key || present.is_some_and(|it| it.has_key);
         let names: Vec<_> = [hsm.name()].into_iter().chain(more_names.iter().cloned()).collect();
@@ -178,7 +180,7 @@ impl Planner<'_> {
 
     /// Has a step succeed that logs in as the gateways' user. Anybody can lock that user, and whoever knew the old
     /// password can change it, so a refused login is followed by a reset.
-    pub(crate) fn as_gateway_user(&self, user: GatewayUser, step: Step) -> Need<Effect> {
+    pub(crate) fn as_gateway_user(&self, user: GatewayUser, step: Step) -> Need<StepEffect> {
         let refusal = match self.attempt(step.clone())? {
             Ok(effect) => return Ok(effect),
             Err((FailureKind::GatewayLogin, refusal))

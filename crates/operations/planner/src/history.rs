@@ -8,7 +8,7 @@ pub struct History {
     /// The last observation before the first step. Names in the request are resolved in it, because a name may lead to a
     /// new HSM later.
     pub(crate) initial: Observation,
-    pub(crate) steps: Vec<(Step, Result<Effect, Failure>)>,
+    pub(crate) steps: Vec<(Step, Result<StepEffect, StepFailure>)>,
     /// Each with the number of steps before it.
     pub(crate) timed_out: Vec<(Condition, usize)>,
     /// The commit index when a leader was first seen after the last step. Under load the log never stands still, so a
@@ -21,7 +21,7 @@ pub struct History {
 
 /// The result of a step that has succeeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum StepEffect {
     /// It has changed something, or may have.
     Changed,
     /// It has found its work done.
@@ -30,14 +30,14 @@ pub enum Effect {
 
 /// The result of a step that has failed.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub struct StepFailure {
     /// What the planner decides by.
     pub kind: FailureKind,
     /// For the owner.
     pub message: String,
 }
 
-/// The kinds of [`Failure`].
+/// The kinds of [`StepFailure`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
     /// A connection could not be made, or has broken. The step may have taken effect.
@@ -56,8 +56,8 @@ pub enum FailureKind {
     Other,
 }
 
-impl Effect {
-    /// [`Effect::Changed`] if `has_changed`.
+impl StepEffect {
+    /// [`StepEffect::Changed`] if `has_changed`.
     pub fn of(has_changed: bool) -> Self {
         if has_changed { Self::Changed } else { Self::Unchanged }
     }
@@ -73,7 +73,7 @@ impl History {
     }
 
     /// Takes the result of a step.
-    pub fn record(&mut self, step: Step, outcome: Result<Effect, Failure>) {
+    pub fn record(&mut self, step: Step, outcome: Result<StepEffect, StepFailure>) {
         self.steps.push((step, outcome));
         self.commit_goal = None;
     }

@@ -42,16 +42,16 @@ mod tests;
 mod upgrade;
 
 pub use dry_run::DryRun;
-pub use history::{Effect, Failure, FailureKind, History};
+pub use history::{FailureKind, History, StepEffect, StepFailure};
 pub use members::with_outdated_membership;
 pub use observation::{
-    ClaimedServer, Directory, HsmReport, Observation, ObservedServer, ServerState, Unavailable,
-    is_member,
+    ClaimedServer, DirectoryState, HsmReport, Observation, ObservedServer, ServerState,
+    UnavailableReason, is_member,
 };
 pub use planner::{Condition, Decision, plan};
-pub use refusal::{Reason, Refusal};
-pub use request::{Command, Reclaim, Request, Setup};
-pub use runner::{Executor, Stopped, run};
+pub use refusal::{Refusal, RefusalReason};
+pub use request::{Command, ReclaimRequest, Request, SetupRequest};
+pub use runner::{CommandError, Executor, run};
 pub use setup::{is_set_up_unfinished, is_unfounded};
 pub use step::{GatewayStep, RotationStep, SetupStep, Step, Target, UpgradeStep};
 pub use upgrade::missing_for_majority;

@@ -12,7 +12,7 @@ use strongroom_wire::message::ClusterPhase;
 use strongroom_wire::refusal::RefusalKind;
 
 use crate::members::has_joined;
-use crate::{Observation, Reason, Refusal, ServerState, gateways, is_member, mismatches};
+use crate::{Observation, Refusal, RefusalReason, ServerState, gateways, is_member, mismatches};
 
 /// The result of [`refresh`].
 pub enum RefreshOutcome {
@@ -42,13 +42,14 @@ pub fn refresh(state: &Observation) -> Result<(ClusterDescription, RefreshOutcom
             problem,
         )) = state.server(location)
         {
-            return Err(Reason::ServerUnavailable.with(problem));
+            return Err(RefusalReason::ServerUnavailable.with(problem));
         }
     }
     let problem = statuses
         .iter()
         .find_map(|it| mismatches::unknown_servers(&found.hsms, it, &state.directory.option));
-    let outdated = |problem| RefreshOutcome::Outdated(Reason::DirectoryOutdated.with(problem));
+    let outdated =
+        |problem| RefreshOutcome::Outdated(RefusalReason::DirectoryOutdated.with(problem));
     Ok((found.clone(), problem.map_or(RefreshOutcome::Unconfirmed, outdated)))
 }
 
@@ -79,7 +80,7 @@ pub fn rebuild(
     let mut description = state.description().clone();
     let Some(members) = majority_members(&statuses, asked) else {
         let names: Vec<_> = locations.iter().map(ToString::to_string).collect();
-        return Err(Reason::NoLeader.with(format_args!(
+        return Err(RefusalReason::NoLeader.with(format_args!(
             "cannot rebuild {dir}: no majority of {names} responds as members of {cluster}. If its servers have other \
              names now, run `strongroom init SERVER… --kit KIT{option}` with those. If they are lost, use `strongroom \
              restore`. A new cluster needs a new kit, and empty servers: if `init` was interrupted before any joined, stop \

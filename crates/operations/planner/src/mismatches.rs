@@ -7,7 +7,7 @@ use strongroom_description::{
 use strongroom_files::escape::shell_quote;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 
-use crate::{Directory, Reason, Refusal};
+use crate::{DirectoryState, Refusal, RefusalReason};
 
 /// Describes a server that the directory has and the cluster does not list, with the cure.
 pub fn unlisted_server(hsm: &HsmDescription, option: &str) -> String {
@@ -64,7 +64,7 @@ pub fn replaced_servers_cure(option: &str) -> String {
 }
 
 /// Describes a server that `init` or `restore` names and the cluster does not have, with the cures.
-pub fn not_a_member(directory: &Directory, server: &ServerLocation) -> String {
+pub fn not_a_member(directory: &DirectoryState, server: &ServerLocation) -> String {
     format!(
         "{} is the directory of {}, which has no server {server}. `strongroom add {server}{}` adds it; a new cluster \
          needs a new --dir",
@@ -95,7 +95,7 @@ pub fn check_left_by_force(
         Some(leaving) if leaving.force => return Ok(()),
         Some(_) => "with a receipt for its secrets, so the cluster has kept its key",
     };
-    Err(Reason::InvalidRequest.with(format_args!(
+    Err(RefusalReason::InvalidRequest.with(format_args!(
         "{name} has left {problem}. For a new key, run `strongroom replace HSM --force{option}` on any member"
     )))
 }

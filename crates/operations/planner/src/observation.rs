@@ -13,7 +13,7 @@ use strongroom_wire::refusal::RefusalKind;
 #[derive(Clone, Debug, Default)]
 pub struct Observation {
     /// The owner's directory.
-    pub directory: Directory,
+    pub directory: DirectoryState,
     /// The directory's servers, and those that the planner has asked for.
     pub servers: Vec<ObservedServer>,
     /// In `kit rotate`: no server accepts the new kit yet, so they were observed with the old one.
@@ -26,7 +26,7 @@ pub struct Observation {
 
 /// The owner's directory. It is a copy of what the cluster knows, and the command's notes.
 #[derive(Clone, Debug, Default)]
-pub struct Directory {
+pub struct DirectoryState {
     /// `region.json`. Before the first one is stored, it has only the cluster's id and mode.
     pub description: ClusterDescription,
     /// Whether there is such a file.
@@ -50,9 +50,9 @@ pub struct ObservedServer {
 #[derive(Clone, Debug)]
 pub enum ServerState {
     /// Nothing answers.
-    Unreachable(Unavailable),
+    Unreachable(UnavailableReason),
     /// It has another owner, or refuses this caller.
-    Refusing(RefusalKind, Unavailable),
+    Refusing(RefusalKind, UnavailableReason),
     /// It has no owner.
     Empty {
         /// The address that has answered.
@@ -74,7 +74,7 @@ pub struct ClaimedServer {
     /// What its supervisor reports.
     pub info: ServerInfo,
     /// What its HSM reports.
-    pub hsm: Result<HsmReport, Unavailable>,
+    pub hsm: Result<HsmReport, UnavailableReason>,
 }
 
 /// The answer of an HSM that runs.
@@ -90,9 +90,9 @@ pub struct HsmReport {
 
 /// Why a server or its HSM gives no answer, in words for the owner.
 #[derive(Clone, Debug)]
-pub struct Unavailable(pub String);
+pub struct UnavailableReason(pub String);
 
-impl fmt::Display for Unavailable {
+impl fmt::Display for UnavailableReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
@@ -148,7 +148,7 @@ impl Observation {
     }
 
     /// An HSM's report, or why there is none.
-    pub fn report(&self, hsm: &HsmDescription) -> Result<&HsmReport, Unavailable> {
+    pub fn report(&self, hsm: &HsmDescription) -> Result<&HsmReport, UnavailableReason> {
         let (id, name) = (&hsm.hsm_id, hsm.whereabouts());
         let problem = match hsm.location().and_then(|it| self.server(it)) {
             Some(ServerState::Claimed(server)) if server.hsm_id == *id => {
@@ -166,7 +166,7 @@ impl Observation {
             ),
             None => "it is no server".to_owned(),
         };
-        Err(Unavailable(format!("cannot reach the server {name}: {problem}")))
+        Err(UnavailableReason(format!("cannot reach the server {name}: {problem}")))
     }
 
     /// The reports of the directory's HSMs that respond as members.

@@ -10,8 +10,8 @@ use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation}
 
 use crate::refusal::refuse;
 use crate::{
-    Command, Effect, FailureKind, History, HsmReport, Observation, Reason, Refusal, Request,
-    ServerState, Step,
+    Command, FailureKind, History, HsmReport, Observation, Refusal, RefusalReason, Request,
+    ServerState, Step, StepEffect,
 };
 
 /// The time for a cluster to find a leader, or a member to become ready.
@@ -85,6 +85,10 @@ pub fn plan(request: &Request, observation: &Observation, history: &History) -> 
         (None, Command::Reconcile) => planner.reconcile(),
         (None, Command::UpdateGateways) => planner.update_gateways(),
     };
+    let needs = needs.and_then(|()| match request.command {
+        Command::Leave { .. } | Command::Replace { .. } => planner.check_key_is_new(),
+        _ => Ok(()),
+    });
     needs.err().unwrap_or(Decision::Done)
 }
 
@@ -210,12 +214,12 @@ impl<'a> Planner<'a> {
     }
 
     /// Has a step succeed once in this command.
-    pub(crate) fn once(&self, step: Step) -> Need<Effect> {
+    pub(crate) fn once(&self, step: Step) -> Need<StepEffect> {
         Ok(self.attempt(step)?.map_err(|(_, refusal)| refusal)?)
     }
 
     /// The same for a step whose failure the caller handles. A passing failure is retried first.
-    pub(crate) fn attempt(&self, step: Step) -> Need<Result<Effect, (FailureKind, Refusal)>> {
+    pub(crate) fn attempt(&self, step: Step) -> Need<Result<StepEffect, (FailureKind, Refusal)>> {
         let attempts = self.history.attempts(&step);
         let Some(&last) = attempts.last() else { return Err(Decision::Run(step)) };
         let failure = match &self.history.steps[last].1 {
@@ -229,9 +233,9 @@ impl<'a> Planner<'a> {
                 self.wait(Condition::Retry, RETRY_PAUSE)?;
                 return Err(Decision::Run(step));
             }
-            FailureKind::NoLeader => Reason::NoLeader,
-            FailureKind::RemovalRefused => Reason::RemovalRefused,
-            _ => Reason::StepFailed,
+            FailureKind::NoLeader => RefusalReason::NoLeader,
+            FailureKind::RemovalRefused => RefusalReason::RemovalRefused,
+            _ => RefusalReason::StepFailed,
         };
         Ok(Err((
             failure.kind,
@@ -241,11 +245,11 @@ impl<'a> Planner<'a> {
 }
 
 /// Rewords the refusal of a need.
-pub(crate) trait Reword: Sized {
+pub(crate) trait MapRefusal: Sized {
     fn reword(self, message: impl FnOnce(&str) -> String) -> Self;
 }
 
-impl<T> Reword for Need<T> {
+impl<T> MapRefusal for Need<T> {
     fn reword(self, message: impl FnOnce(&str) -> String) -> Self {
         self.map_err(|decision| match decision {
             Decision::Refuse(refusal) => {

@@ -9,7 +9,7 @@ use strongroom_vault::level::RECORDS_OWNER_COMMANDS;
 use strongroom_wire::ownership::{CommandKind, Ownership, PlannedServer, UnfinishedCommand};
 
 use crate::planner::{Need, Planner};
-use crate::{Setup, Step};
+use crate::{SetupRequest, Step};
 
 /// Older records make room for newer ones.
 const RECORDS_MAX: usize = 16;
@@ -85,7 +85,7 @@ pub(crate) fn of_leave(hsm: &HsmDescription, distrusted: bool) -> UnfinishedComm
 /// `init` finishes a restore too, and needs no backup for that.
 pub(crate) fn of_setup(
     kind: CommandKind,
-    setup: &Setup,
+    setup: &SetupRequest,
     description: &ClusterDescription,
 ) -> UnfinishedCommand {
     let mut record = new(kind, "init", &setup.servers);

@@ -4,7 +4,7 @@
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// Its kind.
-    pub reason: Reason,
+    pub reason: RefusalReason,
     /// The cause and the cure.
     pub message: String,
     /// The position in the [`History`](crate::History) of the step whose failure has caused it.
@@ -13,7 +13,7 @@ pub struct Refusal {
 
 /// The kinds of [`Refusal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum RefusalReason {
     /// The arguments contradict each other or the cluster.
     InvalidRequest,
     /// The cluster has no server of this name.
@@ -46,7 +46,7 @@ pub enum Reason {
     StepFailed,
 }
 
-impl Reason {
+impl RefusalReason {
     /// Its name in logs.
     pub fn name(self) -> &'static str {
         match self {
@@ -74,10 +74,10 @@ impl Reason {
     }
 }
 
-/// Ends the command with a [`Reason`] and a formatted message.
+/// Ends the command with a [`RefusalReason`] and a formatted message.
 macro_rules! refuse {
     ($reason:ident, $($message:tt)*) => {
-        return Err($crate::Reason::$reason.with(format_args!($($message)*)).into())
+        return Err($crate::RefusalReason::$reason.with(format_args!($($message)*)).into())
     };
 }
 pub(crate) use refuse;

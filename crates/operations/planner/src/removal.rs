@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use strongroom_cluster::{RemainingMember, RemovalObstacle, check_remaining};
-use strongroom_description::HsmDescription;
+use strongroom_description::{HsmDescription, PendingRemoval};
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::MemberRole;
 
 use crate::planner::{Need, Planner};
 use crate::refusal::refuse;
-use crate::{Condition, Reason, Refusal, Step, Target, is_member};
+use crate::{Condition, Refusal, RefusalReason, Step, Target, is_member};
 
 /// The time for a cluster to agree on a removal. It may be electing a leader, finishing another removal, or waiting to
 /// give a lost voter's vote to a learner.
@@ -57,6 +57,10 @@ pub fn obstacle_timeout(remaining: &[RemainingMember]) -> Duration {
     if has_spare { REMOVAL_TIMEOUT } else { OBSTACLE_TIMEOUT }
 }
 
+fn has_keys(view: &StatusReply, hsm: &HsmDescription) -> bool {
+    view.members.iter().any(|it| it.hsm_id == hsm.hsm_id && !it.witness)
+}
+
 impl<'a> Planner<'a> {
     pub(crate) fn remove_marked(&self) -> Need {
         let Some((hsm, target)) = self.next_marked().and_then(|hsm| Some((hsm, Target::of(hsm)?)))
@@ -69,8 +73,15 @@ impl<'a> Planner<'a> {
         }
         self.once(removal)?;
         self.once(Step::EraseRemoved(target))?;
-        self.report_kept_key(hsm)?;
+        let has_kept_key = self.report_kept_key(hsm)?;
         let mut description = self.description().clone();
+        for departed in description.hsms.iter_mut().filter(|it| it.hsm_id == hsm.hsm_id) {
+            // A repeated `--force` must not take it for one that has left by force.
+            departed.leaving = departed.leaving.take().map(|it| match has_kept_key {
+                true => PendingRemoval::default(),
+                false => PendingRemoval { generation: None, ..it },
+            });
+        }
         description.retain_hsms(|other| other.hsm_id != hsm.hsm_id);
         self.save(description)
     }
@@ -84,29 +95,41 @@ impl<'a> Planner<'a> {
         if marked.any(is_listed) { Ok(()) } else { self.remove_marked() }
     }
 
+    /// How an HSM leaves. If it is distrusted, the cluster must get a newer key than it has now.
+    pub(crate) fn removal_of(&self, hsm: &HsmDescription, distrusted: bool) -> PendingRemoval {
+        let view =
+            self.state.leader().map(|it| &it.status).filter(|it| distrusted && has_keys(it, hsm));
+        PendingRemoval {
+            force: distrusted,
+            distrusted,
+            generation: view.map(|it| it.generation),
+            successor: None,
+        }
+    }
+
     /// Below level 4, a command in another directory knows nothing of `--force`, and may finish the removal first.
-    fn report_kept_key(&self, hsm: &HsmDescription) -> Need {
-        let (Some(before), Some(now)) = (self.initial().leader(), self.state.leader()) else {
-            return Ok(());
-        };
-        let had_keys = |status: &StatusReply| {
-            status.members.iter().any(|it| it.hsm_id == hsm.hsm_id && !it.witness)
-        };
-        let has_same_key = now.status.generation == before.status.generation
-            && now.status.problems_of(ProblemKind::ClusterKeyUnsigned).next().is_none();
-        if hsm.leaving.as_ref().is_some_and(|it| it.distrusted)
-            && had_keys(&before.status)
-            && !had_keys(&now.status)
-            && has_same_key
-        {
+    fn report_kept_key(&self, hsm: &HsmDescription) -> Need<bool> {
+        let has_kept_key = self.state.leader().map(|it| &it.status).is_some_and(|now| {
+            hsm.leaving.as_ref().is_some_and(|it| it.generation == Some(now.generation))
+                && !has_keys(now, hsm)
+                && now.problems_of(ProblemKind::ClusterKeyUnsigned).next().is_none()
+        });
+        if has_kept_key {
             self.report(
-                "kept key",
-                format_args!(
-                    "! Another command has removed {} without --force, so the cluster has kept its key. `strongroom kit rotate{}` replaces it",
-                    hsm.name(),
-                    self.option()
-                ),
+                Step::KEPT_KEY,
+                format_args!("! another command has removed {} without --force, so the cluster has kept its key. `strongroom replace HSM --force{}` on any member replaces it", hsm.name(), self.option()),
             )?;
+        }
+        Ok(has_kept_key)
+    }
+
+    /// Fails a command that has done all else, if a forced removal has not brought a new key.
+    pub(crate) fn check_key_is_new(&self) -> Need {
+        if self
+            .history
+            .has_tried(|step| matches!(step, Step::Report { topic, .. } if topic == Step::KEPT_KEY))
+        {
+            refuse!(InvalidRequest, "all else is done, but the cluster has no new key: see above");
         }
         Ok(())
     }
@@ -182,9 +205,9 @@ impl<'a> Planner<'a> {
         };
         let marked = match refusal.reason {
             _ if is_withdrawn => None,
-            Reason::RemovalRefused => self.next_marked(),
+            RefusalReason::RemovalRefused => self.next_marked(),
             // An earlier command's mark stays, so that `recover` gives a suspect up.
-            Reason::NoLeader => {
+            RefusalReason::NoLeader => {
                 self.description().hsms.iter().find(|it| it.leaving.is_some() && is_own(it))
             }
             _ => None,
@@ -193,12 +216,17 @@ impl<'a> Planner<'a> {
             let mut listed = self.state.members().flat_map(|it| &it.status.members);
             if listed.any(|it| it.hsm_id == marked.hsm_id && it.is_released) {
                 // A release is final, so this is unfinished work and no refusal.
-                return Err(Refusal { reason: Reason::RemovalUnfinished, ..refusal.clone() }.into());
+                return Err(Refusal {
+                    reason: RefusalReason::RemovalUnfinished,
+                    ..refusal.clone()
+                }
+                .into());
             }
             let mut description = self.description().clone();
             for hsm in &mut description.hsms {
                 if hsm.hsm_id == marked.hsm_id
-                    || (refusal.reason == Reason::RemovalRefused && self.responds_as_member(hsm))
+                    || (refusal.reason == RefusalReason::RemovalRefused
+                        && self.responds_as_member(hsm))
                 {
                     hsm.leaving = None;
                 }

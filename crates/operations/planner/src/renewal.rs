@@ -3,11 +3,11 @@
 use strongroom_description::GatewayKind;
 use strongroom_protocols::message_kinds::failed_gateway;
 
-use crate::planner::{Need, Planner, Reword as _};
-use crate::{GatewayStep, Reclaim, RotationStep, Step, Target};
+use crate::planner::{MapRefusal as _, Need, Planner};
+use crate::{GatewayStep, ReclaimRequest, RotationStep, Step, Target};
 
 impl Planner<'_> {
-    pub(crate) fn renew(&self, reclaim: Option<Reclaim>) -> Need {
+    pub(crate) fn renew(&self, reclaim: Option<ReclaimRequest>) -> Need {
         self.once(Step::WriteCertificates { renew: true })?;
         self.leader()?;
         self.once(Step::RecordHolders)?;

@@ -15,9 +15,9 @@ pub struct Request {
 #[derive(Clone, Debug)]
 pub enum Command {
     /// `init`.
-    Init(Setup),
+    Init(SetupRequest),
     /// `restore`.
-    Restore(Setup),
+    Restore(SetupRequest),
     /// `add`. A server that is a member already is known by this name from now on.
     Add(Vec<ServerLocation>),
     /// `replace`.
@@ -37,7 +37,7 @@ pub enum Command {
         force: bool,
     },
     /// `renew`.
-    Renew(Option<Reclaim>),
+    Renew(Option<ReclaimRequest>),
     /// `upgrade`.
     Upgrade {
         /// Whether the servers are restarted first.
@@ -73,7 +73,7 @@ impl Command {
 
 /// The arguments of `init` and `restore`.
 #[derive(Clone, Debug, Default)]
-pub struct Setup {
+pub struct SetupRequest {
     /// The servers. The first begins the cluster.
     pub servers: Vec<ServerLocation>,
     /// The gateways that each server gets, with more names for their certificates.
@@ -88,7 +88,7 @@ pub struct Setup {
 
 /// `renew --reclaim`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reclaim {
+pub struct ReclaimRequest {
     /// A sequence that the new one must exceed.
     pub above: Option<u64>,
 }

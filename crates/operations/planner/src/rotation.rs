@@ -14,9 +14,9 @@ use strongroom_wire::refusal::RefusalKind;
 
 use crate::gateways::{GatewayUser, password_generation};
 use crate::members::has_joined;
-use crate::planner::{EFFECT_TIMEOUT, Need, Planner, Reword as _};
+use crate::planner::{EFFECT_TIMEOUT, MapRefusal as _, Need, Planner};
 use crate::refusal::refuse;
-use crate::{Condition, Effect, GatewayStep, RotationStep, ServerState, Step, Target, records};
+use crate::{Condition, GatewayStep, RotationStep, ServerState, Step, StepEffect, Target, records};
 
 /// The time for all servers to notice the new kit.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(15);
@@ -132,7 +132,7 @@ impl Planner<'_> {
         self.sign_key()?;
         self.reconcile_servers()?;
         if ownership.former_identity.is_some() {
-            if self.with_kmip(RotationStep::PrepareKmipCa)? == Effect::Changed
+            if self.with_kmip(RotationStep::PrepareKmipCa)? == StepEffect::Changed
                 || self.has_written_new_files()
             {
                 self.complete_rotation()?;
@@ -162,15 +162,15 @@ impl Planner<'_> {
             Step::SignKey { .. } => {
                 !self.initial().leader().is_some_and(|it| it.has_kit_certificate)
             }
-            Step::WriteClientConfig { .. } => matches!(outcome, Ok(Effect::Changed)),
+            Step::WriteClientConfig { .. } => matches!(outcome, Ok(StepEffect::Changed)),
             _ => false,
         })
     }
 
     /// Runs a step on the KMIP gateways' CA, if there are such gateways.
-    pub(crate) fn with_kmip(&self, step: RotationStep) -> Need<Effect> {
+    pub(crate) fn with_kmip(&self, step: RotationStep) -> Need<StepEffect> {
         if self.description().kmip.is_none() {
-            return Ok(Effect::Unchanged);
+            return Ok(StepEffect::Unchanged);
         }
         let generation = password_generation(&self.leader()?.status);
         self.as_gateway_user(

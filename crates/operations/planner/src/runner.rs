@@ -6,7 +6,8 @@ use std::time::Duration;
 use strongroom_description::ServerLocation;
 
 use crate::{
-    Decision, Effect, Failure, FailureKind, History, Observation, Refusal, Request, Step, plan,
+    Decision, FailureKind, History, Observation, Refusal, Request, Step, StepEffect, StepFailure,
+    plan,
 };
 
 /// Does the I/O of a command.
@@ -18,7 +19,11 @@ pub trait Executor {
     fn observe(&mut self, named: &[ServerLocation]) -> Result<Observation, Self::Error>;
 
     /// Carries out a step that was planned on this observation.
-    fn execute(&mut self, step: &Step, observation: &Observation) -> Result<Effect, Self::Error>;
+    fn execute(
+        &mut self,
+        step: &Step,
+        observation: &Observation,
+    ) -> Result<StepEffect, Self::Error>;
 
     /// The kind of a step's error.
     fn kind_of(error: &Self::Error) -> FailureKind;
@@ -29,7 +34,7 @@ pub trait Executor {
 
 /// Why [`run`] has ended early.
 #[derive(Debug)]
-pub enum Stopped<E> {
+pub enum CommandError<E> {
     /// The planner has refused to go on, perhaps because of this error of a step.
     Refused(Refusal, Option<E>),
     /// The directory could not be observed.
@@ -37,7 +42,7 @@ pub enum Stopped<E> {
 }
 
 /// Runs a command until it is done or refused.
-pub fn run<E: Executor>(executor: &mut E, request: &Request) -> Result<(), Stopped<E::Error>> {
+pub fn run<E: Executor>(executor: &mut E, request: &Request) -> Result<(), CommandError<E::Error>> {
     let (mut history, mut named) = (History::default(), Vec::new());
     let (mut errors, mut waits) = (BTreeMap::new(), BTreeMap::new());
     let mut current = None;
@@ -46,7 +51,7 @@ pub fn run<E: Executor>(executor: &mut E, request: &Request) -> Result<(), Stopp
             Some(observation) => observation,
             None => Observation {
                 suspect: request.command.suspect(),
-                ..executor.observe(&named).map_err(Stopped::Failed)?
+                ..executor.observe(&named).map_err(CommandError::Failed)?
             },
         };
         history.observe(&observation);
@@ -55,7 +60,8 @@ pub fn run<E: Executor>(executor: &mut E, request: &Request) -> Result<(), Stopp
             Decision::Observe(locations) => named.extend(locations),
             Decision::Run(step) => {
                 let outcome = executor.execute(&step, &observation).map_err(|error| {
-                    let failure = Failure { kind: E::kind_of(&error), message: error.to_string() };
+                    let failure =
+                        StepFailure { kind: E::kind_of(&error), message: error.to_string() };
                     errors.insert(history.steps.len(), error);
                     failure
                 });
@@ -75,7 +81,7 @@ pub fn run<E: Executor>(executor: &mut E, request: &Request) -> Result<(), Stopp
             }
             Decision::Refuse(refusal) => {
                 let error = refusal.failed_step.and_then(|at| errors.remove(&at));
-                return Err(Stopped::Refused(refusal, error));
+                return Err(CommandError::Refused(refusal, error));
             }
         }
     }

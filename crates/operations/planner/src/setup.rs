@@ -6,13 +6,14 @@ use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::message::ClusterPhase;
 use strongroom_wire::ownership::{CommandKind, UnfinishedCommand};
 
-use crate::enrolment::{Enrolment, check_locations};
+use crate::enrolment::{EnrolmentRequest, check_locations};
 use crate::members::has_joined;
 use crate::membership::describe;
-use crate::planner::{Need, Planner, Reword as _};
+use crate::planner::{MapRefusal as _, Need, Planner};
 use crate::refusal::refuse;
 use crate::{
-    ClaimedServer, Observation, ServerState, Setup, SetupStep, Step, Target, mismatches, records,
+    ClaimedServer, Observation, ServerState, SetupRequest, SetupStep, Step, Target, mismatches,
+    records,
 };
 
 /// Whether `init` has claimed these servers, and has stopped before their cluster had an owner. They have no keys then.
@@ -45,7 +46,7 @@ fn is_setup(record: &UnfinishedCommand) -> bool {
 }
 
 impl Planner<'_> {
-    pub(crate) fn init(&self, setup: &Setup) -> Need {
+    pub(crate) fn init(&self, setup: &SetupRequest) -> Need {
         self.observe(&setup.servers)?;
         let is_unfinished =
             self.initial().leader().is_some_and(|it| is_set_up_unfinished(&it.status));
@@ -77,7 +78,7 @@ impl Planner<'_> {
         for location in setup.servers.iter().filter(|it| !self.is_described(it)) {
             self.enrol(
                 self.description().clone(),
-                &Enrolment { location, replaces: None, record: &record },
+                &EnrolmentRequest { location, replaces: None, record: &record },
             )?;
         }
         self.reconcile_members()?;
@@ -125,7 +126,7 @@ impl Planner<'_> {
     }
 
     /// After a rebuild of the directory. Without further options, that needs no leader.
-    fn apply_options(&self, setup: &Setup) -> Need {
+    fn apply_options(&self, setup: &SetupRequest) -> Need {
         if setup.pin {
             self.once(Step::Setup(SetupStep::PinKey))?;
         }
@@ -136,7 +137,7 @@ impl Planner<'_> {
         self.once(Step::Setup(SetupStep::CheckKmsAccount)).map(drop)
     }
 
-    pub(crate) fn restore(&self, setup: &Setup) -> Need {
+    pub(crate) fn restore(&self, setup: &SetupRequest) -> Need {
         self.observe(&setup.servers)?;
         let was_running = self.initial().description().hsms.iter().any(has_joined);
         self.claim_first_servers(setup, false)?;
@@ -188,7 +189,7 @@ impl Planner<'_> {
         if is_recorded { Ok(()) } else { self.record(self.description(), record) }
     }
 
-    fn claim_first_servers(&self, setup: &Setup, founds: bool) -> Need {
+    fn claim_first_servers(&self, setup: &SetupRequest, founds: bool) -> Need {
         if !self.state.directory.is_stored {
             return self.create_directory(setup, founds);
         }
@@ -213,7 +214,7 @@ impl Planner<'_> {
     }
 
     /// Checks all servers and secrets before it writes or changes anything.
-    fn create_directory(&self, setup: &Setup, founds: bool) -> Need {
+    fn create_directory(&self, setup: &SetupRequest, founds: bool) -> Need {
         check_locations(&setup.servers)?;
         let continues_init = founds && is_unfounded(self.state, &setup.servers);
         let (mut description, mut abandoned) = (self.description().clone(), None);
@@ -265,7 +266,7 @@ impl Planner<'_> {
     }
 
     /// The pin, the gateways, and a first backup.
-    fn complete_setup(&self, setup: &Setup) -> Need {
+    fn complete_setup(&self, setup: &SetupRequest) -> Need {
         if setup.pin {
             self.once(Step::Setup(SetupStep::PinKey))?;
         }

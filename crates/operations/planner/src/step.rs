@@ -8,7 +8,7 @@ use strongroom_description::{ClusterDescription, GatewayKind, HsmDescription, Se
 use strongroom_protocols::server::GatewayInfo;
 use strongroom_wire::ownership::UnfinishedCommand;
 
-use crate::Reclaim;
+use crate::ReclaimRequest;
 
 /// One action of an [`Executor`](crate::Executor). An HSM is given as the description has it.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,7 +57,7 @@ pub enum Step {
     /// Tell the cluster who holds the kit.
     RecordHolders,
     /// Sign the cluster's key above the sequence of any other cluster with its id.
-    Reclaim(Reclaim),
+    Reclaim(ReclaimRequest),
     /// Extend the cluster's certificate if it ends soon.
     ExtendCertificate,
     /// Make a backup at each destination.
@@ -188,6 +188,9 @@ impl Target {
 }
 
 impl Step {
+    /// The topic of the report that a forced removal has ended without a new key.
+    pub const KEPT_KEY: &str = "kept key";
+
     /// Whether it is repeated after a broken connection or a conflict. Those that ask the owner, or take long to fail,
     /// are not.
     pub(crate) fn may_be_retried(&self) -> bool {

@@ -23,7 +23,7 @@ impl Executor for Model {
         if self.steps_left == 0 { Err("killed") } else { Ok(self.state.clone()) }
     }
 
-    fn execute(&mut self, step: &Step, _: &Observation) -> Result<Effect, Self::Error> {
+    fn execute(&mut self, step: &Step, _: &Observation) -> Result<StepEffect, Self::Error> {
         self.steps_left = self.steps_left.checked_sub(1).ok_or("killed")?;
         self.steps.push(step.clone());
         if (self.failing)(step) { Err("failed") } else { Ok(predict(&mut self.state, step)) }
@@ -43,8 +43,8 @@ fn locations(names: &str) -> Vec<ServerLocation> {
     names.split(' ').map(|it| it.parse().unwrap()).collect()
 }
 
-fn setup(names: &str) -> Setup {
-    Setup { servers: locations(names), has_new_kit: true, ..Setup::default() }
+fn setup(names: &str) -> SetupRequest {
+    SetupRequest { servers: locations(names), has_new_kit: true, ..SetupRequest::default() }
 }
 
 fn replace(old: &str, new: &str) -> Command {
@@ -70,9 +70,9 @@ impl Model {
             location,
         };
         let state = Observation {
-            directory: Directory {
+            directory: DirectoryState {
                 description: ClusterDescription::new("cluster-test", false),
-                ..Directory::default()
+                ..DirectoryState::default()
             },
             servers: locations("a b c d").into_iter().zip(1..).map(server).collect(),
             ..Observation::default()
@@ -87,22 +87,24 @@ impl Model {
     }
 
     /// Returns whether it has ended before it was killed, and with which refusal.
-    fn run_for(&mut self, command: Command, steps: usize) -> Option<Option<Reason>> {
+    fn run_for(&mut self, command: Command, steps: usize) -> Option<Option<RefusalReason>> {
         (self.steps, self.steps_left) = (Vec::new(), steps);
         match run(self, &Request { command, has_kit: true }) {
             Ok(()) => Some(None),
-            Err(Stopped::Refused(refusal, _)) if self.steps_left > 0 => Some(Some(refusal.reason)),
+            Err(CommandError::Refused(refusal, _)) if self.steps_left > 0 => {
+                Some(Some(refusal.reason))
+            }
             Err(_) => None,
         }
     }
 
-    fn run(&mut self, command: Command) -> Option<Reason> {
+    fn run(&mut self, command: Command) -> Option<RefusalReason> {
         self.run_for(command, 1000).expect("it ends")
     }
 
     fn switch_off(&mut self, name: &str) {
         let server = self.state.servers.iter_mut().find(|it| it.location.name == name).unwrap();
-        server.state = ServerState::Unreachable(Unavailable("off".to_owned()));
+        server.state = ServerState::Unreachable(UnavailableReason("off".to_owned()));
     }
 
     fn report(&mut self, name: &str) -> &mut HsmReport {
@@ -158,16 +160,21 @@ fn restore_that_is_killed_at_any_step_restores_once() {
 #[test]
 fn refused_commands_change_nothing() {
     let cases = [
-        ("a b c", "", leave("d"), Reason::UnknownServer),
-        ("a b c", "", replace("a", "b"), Reason::ServerInUse),
-        ("a b c", "", Command::Add(locations("d d")), Reason::InvalidRequest),
-        ("a b c", "", Command::FinishRotation, Reason::NoRotation),
-        ("a", "", leave("a"), Reason::RemovalRefused),
-        ("a b c", "c", leave("c"), Reason::RemovalRefused),
-        ("a b c", "c", leave("b"), Reason::RemovalRefused),
-        ("a b c", "d", Command::Add(locations("d")), Reason::ServerUnavailable),
-        ("a b c", "c", Command::Upgrade { restart: true, raise: false }, Reason::ServerUnavailable),
-        ("a b c", "c", rotate(), Reason::ServerUnavailable),
+        ("a b c", "", leave("d"), RefusalReason::UnknownServer),
+        ("a b c", "", replace("a", "b"), RefusalReason::ServerInUse),
+        ("a b c", "", Command::Add(locations("d d")), RefusalReason::InvalidRequest),
+        ("a b c", "", Command::FinishRotation, RefusalReason::NoRotation),
+        ("a", "", leave("a"), RefusalReason::RemovalRefused),
+        ("a b c", "c", leave("c"), RefusalReason::RemovalRefused),
+        ("a b c", "c", leave("b"), RefusalReason::RemovalRefused),
+        ("a b c", "d", Command::Add(locations("d")), RefusalReason::ServerUnavailable),
+        (
+            "a b c",
+            "c",
+            Command::Upgrade { restart: true, raise: false },
+            RefusalReason::ServerUnavailable,
+        ),
+        ("a b c", "c", rotate(), RefusalReason::ServerUnavailable),
     ];
     for (names, off, command, reason) in cases {
         let mut model = Model::cluster(names);
@@ -193,7 +200,7 @@ fn rotation_commits_only_after_the_list_is_accepted_and_the_kit_is_saved() {
     for failing in obstacles {
         let mut model = Model { failing, ..Model::cluster("a b c") };
         model.state.obeys_former_kit = true;
-        assert_eq!(model.run(rotate()), Some(Reason::StepFailed));
+        assert_eq!(model.run(rotate()), Some(RefusalReason::StepFailed));
         assert!(model.state.obeys_former_kit);
         model.failing = |_| false;
         assert_eq!(model.run(rotate()), None);
@@ -206,29 +213,30 @@ fn rotation_commits_only_after_the_list_is_accepted_and_the_kit_is_saved() {
 #[test]
 fn rotation_is_refused_while_a_server_is_yet_to_join() {
     let mut model = Model { failing: |it| matches!(it, Step::Admit(_)), ..Model::cluster("a b c") };
-    assert_eq!(model.run(Command::Add(locations("d"))), Some(Reason::StepFailed));
+    assert_eq!(model.run(Command::Add(locations("d"))), Some(RefusalReason::StepFailed));
     model.state.obeys_former_kit = true;
-    assert_eq!((model.run(rotate()), model.steps.len()), (Some(Reason::JoinUnfinished), 0));
+    assert_eq!((model.run(rotate()), model.steps.len()), (Some(RefusalReason::JoinUnfinished), 0));
 }
 
 #[test]
 fn rebuilt_directory_finishes_a_restore_only_with_its_options() {
     let mut model = Model { failing: |it| matches!(it, Step::Admit(_)), ..Model::empty() };
     assert_eq!(
-        model.run(Command::Restore(Setup { pin: true, ..setup("a b c") })),
-        Some(Reason::StepFailed)
+        model.run(Command::Restore(SetupRequest { pin: true, ..setup("a b c") })),
+        Some(RefusalReason::StepFailed)
     );
     model.failing = |_| false;
-    let init =
-        |pin| Command::Init(Setup { pin, is_rebuilt: true, has_new_kit: false, ..setup("a b c") });
-    assert_eq!(model.run(init(false)), Some(Reason::InvalidRequest));
+    let init = |pin| {
+        Command::Init(SetupRequest { pin, is_rebuilt: true, has_new_kit: false, ..setup("a b c") })
+    };
+    assert_eq!(model.run(init(false)), Some(RefusalReason::InvalidRequest));
     assert_eq!(model.run(init(true)), None);
 }
 
 #[test]
 fn replacement_that_is_given_up_leaves_no_record() {
     let mut model = Model { failing: |it| matches!(it, Step::Admit(_)), ..Model::cluster("a b c") };
-    assert_eq!(model.run(replace("a", "d")), Some(Reason::StepFailed));
+    assert_eq!(model.run(replace("a", "d")), Some(RefusalReason::StepFailed));
     assert_eq!(model.run(Command::Leave { hsm: "d".to_owned(), force: true }), None);
     assert_eq!((model.members().as_str(), model.state.unfinished()), ("a b c", &[][..]));
 }
@@ -237,7 +245,7 @@ fn replacement_that_is_given_up_leaves_no_record() {
 fn wrong_token_leaves_no_record() {
     let mut model =
         Model { failing: |it| matches!(it, Step::VerifyToken { .. }), ..Model::cluster("a b c") };
-    assert_eq!(model.run(replace("a", "d")), Some(Reason::StepFailed));
+    assert_eq!(model.run(replace("a", "d")), Some(RefusalReason::StepFailed));
     assert_eq!(model.steps.len(), 1);
 }
 
@@ -256,7 +264,7 @@ fn server_that_only_a_record_names_proves_a_token() {
     let mut model = Model::cluster("a b c");
     let before = model.state.directory.clone();
     model.failing = |it| matches!(it, Step::Admit(_));
-    assert_eq!(model.run(Command::Add(locations("d"))), Some(Reason::StepFailed));
+    assert_eq!(model.run(Command::Add(locations("d"))), Some(RefusalReason::StepFailed));
     model.state.directory = before;
     model.failing = |_| false;
     assert_eq!(model.run(Command::Add(locations("d"))), None);
@@ -272,6 +280,26 @@ fn lost_majority_keeps_an_earlier_commands_mark() {
     assert_eq!(model.run_for(Command::Leave { hsm: "c".to_owned(), force: true }, 2), None);
     ["a", "b"].into_iter().for_each(|name| model.switch_off(name));
     model.report("c").status.leader.clear();
-    assert_eq!(model.run(Command::Add(locations("d"))), Some(Reason::NoLeader));
+    assert_eq!(model.run(Command::Add(locations("d"))), Some(RefusalReason::NoLeader));
     assert_eq!(model.state.description().staying().len(), 2);
+}
+
+#[test]
+fn forced_removal_fails_if_another_directory_has_taken_a_receipt() {
+    let forced = || Command::Leave { hsm: "c".to_owned(), force: true };
+    let mut model = Model::cluster("a b c");
+    let unmarked = model.state.directory.description.clone();
+    // Without the kit, as below level 4, the cluster has no record of the command.
+    model.failing = |step| matches!(step, Step::Remove(_));
+    model.steps_left = 1000;
+    run(&mut model, &Request { command: forced(), has_kit: false }).unwrap_err();
+    model.failing = |_| false;
+    let marked = std::mem::replace(&mut model.state.directory.description, unmarked);
+    assert_eq!(model.run(leave("c")), None);
+
+    model.state.directory.description = marked;
+    for _ in 0..2 {
+        assert_eq!(model.run(forced()), Some(RefusalReason::InvalidRequest));
+    }
+    assert!(model.state.description().find_hsm("c").is_none());
 }

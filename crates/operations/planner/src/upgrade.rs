@@ -6,7 +6,7 @@ use strongroom_description::HsmDescription;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::message::MemberRole;
 
-use crate::planner::{Need, Planner, Reword as _};
+use crate::planner::{MapRefusal as _, Need, Planner};
 use crate::refusal::refuse;
 use crate::{Condition, Step, Target, UpgradeStep};
 

@@ -71,6 +71,16 @@ pub fn lock_out_prefix(role: &str) -> String {
     format!("failed logins have locked the {role} ")
 }
 
+/// What an HSM reports of the former kit's clients, without the cure. `None` for other problems.
+pub fn former_kit_clients(problem: &Problem) -> Option<&str> {
+    problem.message.split(": ").next().filter(|_| problem.kind() == ProblemKind::KitRotationPending)
+}
+
+/// Whether this is the error of a program up to 0.4.0, which can't try its seal for a running server.
+pub fn lacks_seal_check(error: &str) -> bool {
+    error.contains("unexpected argument '--check-seal'")
+}
+
 /// Whether a message reports or quotes a panic.
 pub fn mentions_panic(message: &str) -> bool {
     message.contains(PANIC_PREFIX)

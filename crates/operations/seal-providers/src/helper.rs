@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 
 use strongroom_crypto::{SecretBytes, memory};
 use strongroom_files::escape;
-use strongroom_hsm::{catch_panic, record_panics};
+use strongroom_hsm::{SealSpec, catch_panic, record_panics};
 use strongroom_seal::ExternalSeal;
 
 use super::{SealSetting, failed, token};
@@ -37,6 +37,19 @@ pub(crate) struct SealKey {
     pub key_name: String,
 }
 
+/// Why the helper has no key, for the operator.
+pub(crate) enum UnsealError {
+    /// Nobody may try this PIN again unasked.
+    PinRefused(String),
+    Other(String),
+}
+
+impl<T: Into<String>> From<T> for UnsealError {
+    fn from(message: T) -> Self {
+        Self::Other(message.into())
+    }
+}
+
 /// Serves the one request on standard input.
 pub fn run(seal: &SealSetting, cluster_id: &str) -> io::Result<()> {
     match seal {
@@ -48,7 +61,9 @@ pub fn run(seal: &SealSetting, cluster_id: &str) -> io::Result<()> {
     let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut request = Vec::new();
     (&socket).take(ExternalSeal::WRAPPED_BYTES_MAX as u64).read_to_end(&mut request)?;
-    match catch_panic(|| unseal(seal, cluster_id, request)).flatten() {
+    match catch_panic(|| unseal(seal, cluster_id, request))
+        .unwrap_or_else(|panic| Err(panic.into()))
+    {
         Ok(SealKey { key, wrapped, weakness, key_name }) => {
             let lines = format!(
                 "{}\n{}\n",
@@ -60,12 +75,15 @@ pub fn run(seal: &SealSetting, cluster_id: &str) -> io::Result<()> {
                 .iter()
                 .try_for_each(|part| socket.write_all(part))?;
         }
-        Err(problem) => socket.write_all(problem.as_bytes())?,
+        Err(UnsealError::PinRefused(message)) => {
+            socket.write_all(&[&[SealSpec::PIN_REFUSED], message.as_bytes()].concat())?
+        }
+        Err(UnsealError::Other(message)) => socket.write_all(message.as_bytes())?,
     }
     socket.shutdown(std::net::Shutdown::Write)
 }
 
-fn unseal(seal: &SealSetting, cluster_id: &str, wrapped: Vec<u8>) -> Result<SealKey, String> {
+fn unseal(seal: &SealSetting, cluster_id: &str, wrapped: Vec<u8>) -> Result<SealKey, UnsealError> {
     let result = match seal {
         SealSetting::Token(uri) => return token::unseal(uri, cluster_id, wrapped.try_into().ok()),
         SealSetting::Tpm(tpm) => unwrap_or_generate(&**tpm, wrapped),
@@ -75,7 +93,7 @@ fn unseal(seal: &SealSetting, cluster_id: &str, wrapped: Vec<u8>) -> Result<Seal
         SealSetting::Command(command) => unwrap_or_generate(&**command, wrapped),
         SealSetting::File | SealSetting::Passphrase => Err("this seal needs no helper".to_owned()),
     };
-    result.map_err(|problem| escape::line(&problem).into_owned())
+    result.map_err(|problem| escape::line(&problem).into())
 }
 
 /// A new key is used only after the provider has shown that it can decrypt it.

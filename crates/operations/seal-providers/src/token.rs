@@ -1,6 +1,5 @@
 //! Seal `pkcs11`: loads a token's module, and has an RSA key there decrypt the seal's key.
 
-use std::fmt::Display;
 use std::fs::File;
 
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
@@ -13,10 +12,10 @@ use cryptoki::slot::TokenInfo;
 use cryptoki::types::AuthPin;
 use strongroom_client::{Client, Config};
 use strongroom_crypto::{Hash, Key, Params, SecretBytes, mechanism};
-use strongroom_hsm::{SealSpec, secret_on_disk};
+use strongroom_hsm::secret_on_disk;
 use strongroom_seal::{ExternalSeal, TokenWrappedKey};
 
-use super::helper::{SealKey, generate_key};
+use super::helper::{SealKey, UnsealError, generate_key};
 use super::{KeyUri, failed};
 
 /// OAEP's hashes, best first: SoftHSM2 has only SHA-1. A wrapped key's first byte is the index.
@@ -32,7 +31,7 @@ pub(crate) fn unseal(
     uri: &KeyUri,
     cluster_id: &str,
     wrapped: Option<TokenWrappedKey>,
-) -> Result<SealKey, String> {
+) -> Result<SealKey, UnsealError> {
     // HSMs that start together take turns, so that each sees how many tries the PIN has left.
     let lock = File::open(&uri.pin_file).map_err(failed(uri.pin_file.display()))?;
     lock.lock().map_err(failed(uri.pin_file.display()))?;
@@ -42,7 +41,7 @@ pub(crate) fn unseal(
         .map_err(failed("C_Initialize"))?;
     let unseal = log_in(&module, uri, cluster_id).and_then(|session| {
         let key = TokenKey::find(session, uri)?;
-        let Some(wrapped) = wrapped else { return key.wrap_new() };
+        let Some(wrapped) = wrapped else { return Ok(key.wrap_new()?) };
         Ok((
             key.decrypt(&wrapped).map_err(failed(
                 "the token's key cannot unseal this HSM; it may have been sealed with a different key",
@@ -64,7 +63,7 @@ pub(crate) fn unseal(
     })
 }
 
-fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, String> {
+fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, UnsealError> {
     let slots = module.get_slots_with_token().map_err(failed("cannot list the tokens"))?;
     // Another reader may hold a card that the module does not know.
     let infos: Vec<_> = slots.into_iter().map(|slot| (slot, module.get_token_info(slot))).collect();
@@ -93,15 +92,14 @@ fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, St
         return Err(format!(
             "the URI must match exactly one token, and the module has {labels:?}{}",
             String::from_iter(failures)
-        ));
+        )
+        .into());
     };
     if token.manufacturer_id() == "Strongroom" && is_configured(cluster_id) {
         return Err("the module is configured for the cluster that you are sealing, which could then never start again. Name another with x-env=STRONGROOM_CONFIG=FILE".into());
     }
     if token.user_pin_final_try() {
-        return Err(pin_refused(
-            "the token's PIN has one try left, which Strongroom won't use. Correct the PIN file, and log in once by hand",
-        ));
+        return Err(UnsealError::PinRefused("the token's PIN has one try left, which Strongroom won't use. Correct the PIN file, and log in once by hand".into()));
     }
     let pin = strongroom_files::read(&uri.pin_file, strongroom_files::text::decode)
         .map_err(failed(uri.pin_file.display()))?;
@@ -109,20 +107,15 @@ fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, St
     let session = module.open_ro_session(*slot).map_err(failed("C_OpenSession"))?;
     session.login(UserType::User, Some(&AuthPin::from(pin))).map_err(|error| match error {
         Pkcs11Error::Pkcs11(RvError::DeviceRemoved | RvError::TokenNotPresent, _) => {
-            format!("C_Login: {error}")
+            format!("C_Login: {error}").into()
         }
         // Modules differ in their code for a wrong PIN, so any other failure may have cost a try.
-        _ => pin_refused(format_args!(
+        _ => UnsealError::PinRefused(format!(
             "the token refuses the PIN in {}: {error}",
             uri.pin_file.display()
         )),
     })?;
     Ok(session)
-}
-
-/// Marks a problem after which nobody may try the PIN again unasked.
-fn pin_refused(problem: impl Display) -> String {
-    format!("{}{problem}", char::from(SealSpec::PIN_REFUSED))
 }
 
 /// Whether one of our own module's slots is this cluster.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use strongroom_owner::reclaim;
-use strongroom_planner::{Command, Reclaim};
+use strongroom_planner::{Command, ReclaimRequest};
 use strongroom_provisioner::operations::renew::{self, RenewalSource};
 use strongroom_provisioner::{Result, bail, certificates};
 
@@ -52,7 +52,7 @@ pub(crate) fn run(options: &RenewOptions) -> Result {
         (Some(session), false) => {
             reclaim::check_above(options.above)?;
             let command =
-                Command::Renew(options.reclaim.then_some(Reclaim { above: options.above }));
+                Command::Renew(options.reclaim.then_some(ReclaimRequest { above: options.above }));
             return strongroom_owner::run(
                 &session.dir,
                 Some(session),

@@ -7,7 +7,7 @@ use strongroom_files::pem;
 use strongroom_kit::RecoveryKit;
 use strongroom_pki::Certificate;
 use strongroom_planner::gateways::{known_generation, password_generation};
-use strongroom_planner::{Effect, GatewayStep, Observation, Target};
+use strongroom_planner::{GatewayStep, Observation, StepEffect};
 use strongroom_protocols::server::{GatewayCredentials, GatewayInfo, ServerRequest};
 use strongroom_provisioner::directory::Login;
 use strongroom_provisioner::driver::{Driver as _, ServerClient};
@@ -18,7 +18,7 @@ use strongroom_wire::message::{ChangePassword, Role, RotatePassword};
 use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::supervision::GATEWAY_PASSWORD_INFO;
 
-use super::members::hsm_of;
+use super::members::with_server;
 use super::{CommandExecutor, misplaced};
 use crate::gateway_keys::KeyEnrolment;
 use crate::gateways::{GatewayLogin, pin};
@@ -33,7 +33,7 @@ impl<'a> CommandExecutor<'a> {
         session: &'a OwnerSession,
         (kind, step): (GatewayKind, &GatewayStep),
         state: &Observation,
-    ) -> Result<Effect> {
+    ) -> Result<StepEffect> {
         let progress = self.environment.progress;
         if !matches!(step, GatewayStep::EnrolKey { .. } | GatewayStep::Configure(..)) {
             self.enrolment = None;
@@ -84,37 +84,26 @@ impl<'a> CommandExecutor<'a> {
                         None => KeyEnrolment::begin(session, kind, *generation)?,
                     };
                 let enrolment = self.enrolment.insert(enrolment);
-                return with_server(session, target, |server| {
+                return with_server(&session.dir, target, |server| {
                     enrolment.enrol(server, target.hsm_id.clone())
                 })
-                .map(Effect::of);
+                .map(StepEffect::of);
             }
             GatewayStep::Configure(target, info) => {
-                with_server(session, target, |server| {
+                with_server(&session.dir, target, |server| {
                     configure(server, &session.kit, (**info).clone())
                 })?;
                 let service = if kind == GatewayKind::Kms { "the KMS API" } else { "KMIP" };
                 progress.step(format_args!("{target} serves {service}"));
             }
             GatewayStep::Restart(target) => {
-                with_server(session, target, |server| restart(server, &session.kit, kind))?;
+                with_server(&session.dir, target, |server| restart(server, &session.kit, kind))?;
                 progress.step(format_args!("{target} restarted {}", kind.title()));
             }
             GatewayStep::EndOldLogins { generation } => end_old_logins(session, kind, *generation)?,
         }
-        Ok(Effect::Changed)
+        Ok(StepEffect::Changed)
     }
-}
-
-fn with_server<T>(
-    session: &OwnerSession,
-    target: &Target,
-    work: impl FnOnce(&ServerClient<'_>) -> Result<T>,
-) -> Result<T> {
-    work(
-        &ServerClient::of(&session.dir, &hsm_of(target))
-            .ok_or_else(|| Error::unknown_hsm(&target.hsm_id))?,
-    )
 }
 
 fn restart(server: &ServerClient<'_>, kit: &RecoveryKit, kind: GatewayKind) -> Result {
@@ -152,7 +141,7 @@ fn move_password(
     kind: GatewayKind,
     known: u64,
     wanted: u64,
-) -> Result<Effect> {
+) -> Result<StepEffect> {
     let (kit, client) = (&session.kit, open_client(session)?);
     let mut refusal = Error::Refusing(
         RefusalKind::CallerInvalid,
@@ -197,7 +186,7 @@ fn move_password(
                 .is_ok();
         client.logout()?;
         if is_set {
-            return Ok(Effect::of(!is_wanted));
+            return Ok(StepEffect::of(!is_wanted));
         }
     }
     Err(refusal)

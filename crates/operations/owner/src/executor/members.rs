@@ -9,11 +9,11 @@ use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::{self, ServerClient};
-use strongroom_provisioner::reconcile::{members, removal};
+use strongroom_provisioner::reconcile::members;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_wire::refusal::RefusalKind;
 
-use super::{CommandExecutor, POLL_INTERVAL};
+use super::{CommandExecutor, PAUSE_MAX};
 use crate::OwnerSession;
 use crate::claim::VerifiedServer;
 
@@ -53,11 +53,20 @@ pub(super) fn hsm_of(target: &Target) -> HsmDescription {
     describe(target.hsm_id.clone(), &target.location, std::net::Ipv4Addr::UNSPECIFIED.into())
 }
 
+pub(super) fn with_server<T>(
+    dir: &OwnerDir,
+    target: &Target,
+    work: impl FnOnce(&ServerClient<'_>) -> Result<T>,
+) -> Result<T> {
+    work(
+        &ServerClient::of(dir, &hsm_of(target))
+            .ok_or_else(|| Error::unknown_hsm(&target.hsm_id))?,
+    )
+}
+
 /// Sends a request to a server, if it still is this HSM's.
 fn call(dir: &OwnerDir, target: &Target, request: &ServerRequest) -> Result {
-    let hsm = hsm_of(target);
-    let server = ServerClient::of(dir, &hsm).ok_or_else(|| Error::unknown_hsm(&target.hsm_id))?;
-    server.open()?.call(request).map(drop)
+    with_server(dir, target, |server| server.open()?.call(request).map(drop))
 }
 
 pub(super) fn connect(dir: &OwnerDir, target: &Target) -> Result<AdminClient> {
@@ -139,7 +148,7 @@ pub(super) fn reintroduce(
                 "the other members do not reach {target}: check its port 2225"
             )));
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(PAUSE_MAX);
     }
     progress.step(format_args!("{} received the current member list", hsm.hsm_id));
     Ok(())
@@ -151,15 +160,6 @@ pub(super) fn update_addresses(
     targets: &[Target],
 ) -> Result {
     members::update_addresses(dir, &described(description, targets))
-}
-
-pub(super) fn remove(
-    dir: &OwnerDir,
-    description: &ClusterDescription,
-    target: &Target,
-    progress: &Progress,
-) -> Result {
-    removal::remove_member(dir, description, &target.hsm_id, progress)
 }
 
 pub(super) fn erase_removed(

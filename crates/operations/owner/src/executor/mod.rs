@@ -6,14 +6,15 @@ mod members;
 use std::time::{Duration, Instant};
 
 use strongroom_client::pkcs11::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED, CKR_USER_NOT_LOGGED_IN};
-use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
+use strongroom_description::{ClusterDescription, ServerLocation};
 use strongroom_planner::{
-    Command, DryRun, Effect, Executor, FailureKind, Observation, Reason, Request, SetupStep, Step,
-    Stopped, UpgradeStep, records,
+    Command, CommandError, DryRun, Executor, FailureKind, Observation, RefusalReason, Request,
+    SetupStep, Step, StepEffect, UpgradeStep, records,
 };
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::crashes::with_crashes;
 use strongroom_provisioner::reconcile::members::connect_to_leader;
+use strongroom_provisioner::reconcile::removal::remove_member;
 use strongroom_provisioner::service_health::wait_for_gateways;
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_wire::refusal::RefusalKind;
@@ -29,7 +30,9 @@ use crate::{
     rotation, upgrade,
 };
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The pauses of a wait double between these. Each observation costs every server two TLS handshakes.
+const PAUSE_MIN: Duration = Duration::from_millis(40);
+const PAUSE_MAX: Duration = Duration::from_millis(320);
 
 /// The executor of one command.
 pub(crate) struct CommandExecutor<'a> {
@@ -48,6 +51,7 @@ pub(crate) struct CommandExecutor<'a> {
     enrolment: Option<KeyEnrolment<'a>>,
     upgrade_lock: UpgradeLock,
     started: Instant,
+    next_pause: Duration,
 }
 
 /// Runs a command that needs no more than the directory and, unless an operator may run it, the kit.
@@ -77,6 +81,7 @@ impl<'a> CommandExecutor<'a> {
             enrolment: None,
             upgrade_lock: UpgradeLock::default(),
             started: Instant::now(),
+            next_pause: PAUSE_MIN,
         }
     }
 
@@ -113,7 +118,7 @@ impl<'a> CommandExecutor<'a> {
         })
     }
 
-    fn run_step(&mut self, step: &Step, state: &Observation) -> Result<Effect> {
+    fn run_step(&mut self, step: &Step, state: &Observation) -> Result<StepEffect> {
         let (session, progress, description) =
             (self.session(state), self.environment.progress, state.description());
         let dir = session.as_ref().map_or(self.dir, |it| &it.dir);
@@ -159,13 +164,13 @@ impl<'a> CommandExecutor<'a> {
                 progress.step(format_args!("all {} HSMs have the cluster's state", targets.len()))
             }
             Step::ConfirmReady(_) => {}
-            Step::Remove(target) => members::remove(dir, description, target, progress)?,
+            Step::Remove(target) => remove_member(dir, description, &target.hsm_id, progress)?,
             Step::EraseRemoved(target) => members::erase_removed(dir, description, target)?,
             Step::SignKey { .. } => {
                 cluster_key::certify_newest_key(dir, description, &session?.kit, progress)?
             }
             Step::WriteClientConfig { .. } => {
-                return client_file::write(dir, description, progress).map(Effect::of);
+                return client_file::write(dir, description, progress).map(StepEffect::of);
             }
             Step::WriteCertificates { renew: false } => {
                 directory::write_certificates(session?, false)?
@@ -214,7 +219,7 @@ impl<'a> CommandExecutor<'a> {
                 upgrade::run_step(step, (dir, description), &mut self.upgrade_lock, progress)?
             }
         }
-        Ok(Effect::Changed)
+        Ok(StepEffect::Changed)
     }
 }
 
@@ -231,7 +236,7 @@ impl Executor for CommandExecutor<'_> {
             // An earlier attempt may have left a description without its kit, or another command may just have begun.
             (directory.description, directory.is_stored) = (unstored, false);
         }
-        let described = directory.description.hsms.iter().filter_map(HsmDescription::location);
+        let described = directory.description.locations();
         let locations: Vec<_> = described.chain(named).cloned().collect();
         if let Some(new) = self.rotation.as_ref().and_then(RotationContext::new_session) {
             let state =
@@ -248,8 +253,9 @@ impl Executor for CommandExecutor<'_> {
         Ok(Observation { obeys_former_kit: self.rotation.is_some(), ..state })
     }
 
-    fn execute(&mut self, step: &Step, state: &Observation) -> Result<Effect> {
+    fn execute(&mut self, step: &Step, state: &Observation) -> Result<StepEffect> {
         let result = self.run_step(step, state);
+        self.next_pause = PAUSE_MIN;
         if matches!(
             step,
             Step::Start(_) | Step::EraseRemoved(_) | Step::Upgrade(UpgradeStep::Restart(_))
@@ -285,7 +291,8 @@ impl Executor for CommandExecutor<'_> {
     }
 
     fn pause(&mut self) -> Duration {
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(self.next_pause);
+        self.next_pause = PAUSE_MAX.min(self.next_pause * 2);
         self.observer.forget_single_failures();
         self.started.elapsed()
     }
@@ -296,16 +303,18 @@ pub(crate) fn misplaced(step: &dyn std::fmt::Display) -> Error {
     Error::Failed(format!("internal error: this command cannot {step}"))
 }
 
-fn error_of(dir: &OwnerDir, stopped: Stopped<Error>) -> Error {
+fn error_of(dir: &OwnerDir, stopped: CommandError<Error>) -> Error {
     let refusal = match stopped {
-        Stopped::Failed(error) => return error,
+        CommandError::Failed(error) => return error,
         // It keeps its exit code.
-        Stopped::Refused(_, Some(error)) if error.exit_code() != 1 => return error,
-        Stopped::Refused(refusal, Some(Error::Usage(_))) => return Error::Plan(refusal),
-        Stopped::Refused(refusal, _) => refusal,
+        CommandError::Refused(_, Some(error)) if error.exit_code() != 1 => return error,
+        CommandError::Refused(refusal, Some(Error::Usage(_))) => return Error::Plan(refusal),
+        CommandError::Refused(refusal, _) => refusal,
     };
-    let may_follow_crash =
-        matches!(refusal.reason, Reason::StepFailed | Reason::NotReady | Reason::NoLeader);
+    let may_follow_crash = matches!(
+        refusal.reason,
+        RefusalReason::StepFailed | RefusalReason::NotReady | RefusalReason::NoLeader
+    );
     match dir.find() {
         Ok(Some(description)) if may_follow_crash => {
             with_crashes(dir, &description.hsms, Error::Plan(refusal))

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use strongroom_aws::storage::StorageLocation;
 use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_kit::{RecoveryKit, protect_memory};
-use strongroom_planner::{Command, Setup};
+use strongroom_planner::{Command, SetupRequest};
 use strongroom_protocols::server::{ServerReply, ServerRequest};
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::{ServerClient, other_clusters};
@@ -104,7 +104,7 @@ pub fn run(
         restore: Some(context),
         environment,
     });
-    executor.run(Command::Restore(Setup { has_new_kit, ..cluster.to_setup() }))
+    executor.run(Command::Restore(SetupRequest { has_new_kit, ..cluster.to_setup() }))
 }
 
 /// What the steps of `restore` need.

@@ -17,7 +17,7 @@ pub fn leave(cluster_dir: &ClusterDir, hsm: &str, force: bool, progress: &Progre
     let mut description = cluster_dir.description()?;
     match description.find_hsm(hsm).map(|hsm| hsm.hsm_id.clone()) {
         Some(hsm_id) => {
-            let leaving = PendingRemoval { force, distrusted: force, successor: None };
+            let leaving = PendingRemoval { force, distrusted: force, ..PendingRemoval::default() };
             description.mark_for_removal(&hsm_id, leaving);
             cluster_dir.save_description(&description)?;
             removal::run(cluster_dir, &mut description, progress)?;
@@ -62,6 +62,7 @@ pub fn replace(cluster_dir: &ClusterDir, hsm_id: &str, force: bool, progress: &P
         force: force || !serves,
         distrusted: force,
         successor: Some(successor.clone()),
+        ..PendingRemoval::default()
     };
     description.mark_for_removal(hsm_id, leaving);
     cluster_dir.save_description(&description)?;

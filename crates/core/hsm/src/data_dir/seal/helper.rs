@@ -25,6 +25,11 @@ const ERROR_BYTES_MAX: u64 = 4096;
 /// The seal, and how well it protects this machine's disk.
 type HelperResponse = (ExternalSeal, DiskProtection);
 
+/// The helper's message after [`SealSpec::PIN_REFUSED`].
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct PinRefused(String);
+
 impl SealSpec {
     /// The first byte of the helper's response if a token has refused the PIN.
     pub const PIN_REFUSED: u8 = 1;
@@ -45,8 +50,8 @@ impl SealSpec {
             SealKind::Command | SealKind::File | SealKind::Passphrase => "the seal's command",
         };
         self.run_helper(header, cluster_id).map_err(|error| {
-            if let Some(problem) = error.to_string().strip_prefix(char::from(Self::PIN_REFUSED)) {
-                return Error::PinRefused(format!("{provider}: {problem}"));
+            if error.get_ref().is_some_and(|it| it.is::<PinRefused>()) {
+                return Error::PinRefused(format!("{provider}: {error}"));
             }
             Error::Configuration(match error.kind() {
                 io::ErrorKind::WouldBlock => {
@@ -106,7 +111,12 @@ impl SealSpec {
         socket.read_exact(&mut text)?;
         if text != [0] {
             socket.take(ERROR_BYTES_MAX).read_to_end(&mut text)?;
-            return Err(io::Error::other(String::from_utf8_lossy(&text)));
+            return Err(match text.strip_prefix(&[Self::PIN_REFUSED]) {
+                Some(message) => {
+                    io::Error::other(PinRefused(String::from_utf8_lossy(message).into()))
+                }
+                None => io::Error::other(String::from_utf8_lossy(&text)),
+            });
         }
         let mut key = LockedBytes::zeroed(ExternalSeal::KEY_BYTES)?;
         socket.read_exact(key.as_mut_bytes())?;
