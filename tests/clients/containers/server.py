@@ -96,6 +96,7 @@ init = lambda: Container(image, "init", "hsm", "--once", "--dir", "/region", "--
 assert (first := init()).wait() == 0 and "stored the backup s3://" in first.log(), first.log()
 make_key(owner / "client.json", "kept")
 wait_for("the audit log is archived", lambda: s3.list_objects_v2(Bucket="site", Prefix="hsm/audit/").get("Contents"))
+wait_for("the name has resolved", lambda: "resolved_names" in (data / "claim.json").read_text())
 assert_stops(pod)
 
 # It needs neither the kit nor the servers again.
@@ -109,5 +110,7 @@ assert_closed_to_group(data)
 wait_for("the server is ready", lambda: http_status(f"http://{pod.address}:9226/ready") == 200)
 assert "kept" in cli(owner / "client.json", "key", "list")
 wait_for("S3 is refused", lambda: "UnknownIssuer" in pod.log())
+set_names({})
+wait_for("the lost name is reported", lambda: "no longer resolves: hsm" in pod.log())
 assert_stops(pod)
 print("server: done")

@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 import time
+from collections import Counter
 from pathlib import Path
 
 import boto3
@@ -46,7 +47,7 @@ def noticed(fault, words):
     started = time.monotonic()
     wait_for(fault, lambda: any(words in it for it in problems("prod", "backup-failing")), 150)
     print(f"{fault}: noticed after {time.monotonic() - started:.0f} s", flush=True)
-    assert server.metric("strongroom_server_task_failing", task="backup") == 1
+    server.assert_alert("BackupFailing")
 
 
 def is_cured():
@@ -54,10 +55,18 @@ def is_cured():
     wait_for_backup("prod")
 
 
-def requests(api):
+def make_key_and_wait(folder, label):
+    """It watches MinIO's directory, because `status` would make requests."""
+    newest = max(folder.iterdir())
+    make_key("prod", label)
+    wait_for("its backup", lambda: max(folder.iterdir()) != newest)
+
+
+def requests():
+    """How many of each kind MinIO has served."""
     text = subprocess.run([PROGRAMS / "mc", "--config-dir", "mc", "--insecure", "admin", "prometheus", "metrics", "local", "api", "--api-version", "v3"],
                           check=True, capture_output=True, text=True).stdout
-    return sum(float(it) for it in re.findall(rf'^minio_api_requests_total{{name="{api}".*}} (\S+)$', text, re.M | re.I))
+    return Counter({name.lower(): int(float(count)) for name, count in re.findall(r'^minio_api_requests_total{name="(\w+)".*} (\S+)$', text, re.M)})
 
 
 os.environ["no_proxy"] = "*"
@@ -96,6 +105,23 @@ strongroom("init", server, "--dir", "prod", *INIT)
 make_key("prod", "first")
 wait_for_backup("prod")
 
+with case("server_writes_nothing_between_backups"):
+    # The day's test files.
+    attempt("doctor", "--dir", "prod")
+    before = requests()
+    time.sleep(120)
+    idle = requests() - before
+    print(f"two idle minutes: {dict(idle)}", flush=True)
+    assert idle["listobjectsv2"] and not idle["putobject"] and not idle["deleteobject"]
+
+with case("each_change_costs_one_upload"):
+    folder, before = next(Path("data/site/hsm/changes").iterdir()), requests()
+    for number in range(10):
+        make_key_and_wait(folder, f"counted {number}")
+    made = requests() - before
+    print(f"ten changes: {dict(made)}", flush=True)
+    assert 9 <= made["putobject"] <= 12
+
 with case("backup_that_cannot_be_read_does_not_count"):
     allow("s3:GetObject")
     assert "s3:GetObject" in attempt("doctor", "--dir", "prod").stdout
@@ -128,17 +154,15 @@ with case("storage_that_hangs_holds_up_no_key_status_stop_or_start"):
 
 with case("requests_do_not_grow_with_the_files_that_cannot_be_deleted"):
     allow("s3:DeleteObject")
-    folder = next(Path("data/site/hsm/changes").iterdir())
     newest = max(folder.iterdir())
     # MinIO lists what is in its directory, and copying is faster than 3,000 uploads.
     for number in range(3000):
         shutil.copytree(newest, folder / re.sub(r"^.{19}Z", f"20200101T00{number // 1000:02}00.{number % 1000:03}Z", re.sub(r"-i\d+-c\d+", "-i1-c1", newest.name)))
     assert len(strongroom("backup", "list", "--dir", "prod").splitlines()) > 3000
-    before = requests("ListObjectsV2")
+    before = requests()
     for number in range(5):
-        make_key("prod", f"key {number}")
-        newest = wait_for("its backup", lambda last=newest: max(folder.iterdir()) != last and max(folder.iterdir()))
-    listings = requests("ListObjectsV2") - before
+        make_key_and_wait(folder, f"key {number}")
+    listings = (requests() - before)["listobjectsv2"]
     print(f"{listings / 5} listings for each new key", flush=True)
     assert 0 < listings <= 5 * 2 + 6 and "s3:DeleteObject" in wait_for("a warning", lambda: problems("prod", "backup-deletion"))[0]
 

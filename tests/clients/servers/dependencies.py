@@ -33,7 +33,8 @@ running = process_ids()
 with case("lost_seal_is_noticed_on_schedule_and_at_once_by_doctor"):
     Path("provider.key").write_text("second")
     [message] = wait_for("the probe fails", lambda: problems("prod", "seal-failing"))
-    assert f"{eager}:" in message and eager.metric('strongroom_server_task_failing', task="seal") == 1
+    assert f"{eager}:" in message
+    eager.assert_alert("SealFailing")
     assert attempt("doctor", "--dir", "prod").stdout.count("would not start again") == 2
 
 with case("upgrade_stops_no_hsm_whose_seal_is_lost"):
@@ -56,6 +57,7 @@ with case("missing_sealed_file_is_noticed_and_written_anew"):
     next(Path(eager.dir).rglob("secrets.sealed")).unlink()
     [message] = wait_for("the probe fails", lambda: problems("prod", "seal-failing"))
     assert "sealed file is missing" in message
+    eager.assert_alert("SealFailing")
     strongroom(*printed(message, "strongroom"))
     wait_for("the seal opens", lambda: not problems("prod", "seal-failing"))
     assert process_ids() == running
@@ -79,7 +81,8 @@ with case("status_tells_what_clients_get_without_a_majority"):
         found = wait_for("it is cut off", lambda works=keys_work: (it := status("prod"))["hsms"][0]["cut-off"] and it["clients"]["keys-work"] == works and it)
         assert not found["clients"]["changes-work"] and found["problems"][0]["severity"] == "outage" and problems("prod", "cut-off")
         assert (found["clients"]["seconds-left"] or 0) > 3000 if keys_work else "EVERY KEY FAILS" in attempt("status", "--dir", "prod").stdout
-        wait_for("the metric agrees", lambda works=keys_work: eager.metric("strongroom_hsm_serving") == works)
+        wait_for("the metric agrees", lambda works=keys_work: eager.metric("strongroom_hsm_serving") == works and eager.metric("strongroom_hsm_has_majority") == 0)
+        eager.assert_alert("NoMajority" if keys_work else "HsmNotServing")
         for server in usual, silent:
             server.start()
         assert_healthy("prod", servers)

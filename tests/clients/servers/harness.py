@@ -16,6 +16,7 @@ from pathlib import Path
 import PyKCS11
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
+import alerts  # noqa: E402
 from polling import poll  # noqa: E402
 
 STRONGROOM = os.environ["STRONGROOM"]
@@ -186,6 +187,10 @@ class Server:
             return error.code, error.read().decode()
         except OSError:
             return None, ""
+
+    def assert_alert(self, name):
+        """Prometheus fires this alert of the shipped rules if the server's metrics stay as they are."""
+        alerts.assert_fires(name, self.get("/metrics")[1])
 
     def metric(self, name, task=None):
         samples = [line for line in self.get("/metrics")[1].splitlines() if line.split("{")[0].split()[0] == name]

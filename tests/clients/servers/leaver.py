@@ -7,6 +7,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+from datetime import datetime, timezone
 from pathlib import Path
 
 from harness import (ADMIN_PIN, INIT, KIT, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, killed_at, labels, make_key, problems,
@@ -72,10 +73,13 @@ with case("rotation_lists_the_ways_in_that_outlive_it"):
 with case("backups_go_on_when_the_command_is_killed_after_its_commit"):
     killed_at("has taken the new kit", *rotation(2))
     make_key("old", "newest")
-    wait_for("a backup has the key", lambda: all(it.metric("strongroom_server_backup_exposure_seconds") == 0 for it in servers))
+    # The directory has no `status` now. A backup's name begins with its time, and the next key causes one.
+    made = datetime.now(timezone.utc).strftime("%Y%m%dT%H%M%S.%f")
+    make_key("old", "next")
+    wait_for("a backup has the key", lambda: any(it.name > made for it in Path("backups").rglob("*.backup")))
     spare = Server()
     strongroom("restore", "backups", spare, "--dir", "copy", *kit(2), "--token-file", "token", "--yes", "--copy", "--new-passphrase-file", "passphrase")
-    assert labels("copy") == {"payroll", "newest"}
+    assert labels("copy") >= {"payroll", "newest"}
     spare.lose()
 
 with case("another_directory_ends_the_old_gateway_logins"):

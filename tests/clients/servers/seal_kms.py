@@ -93,6 +93,7 @@ with case("key_behind_an_alias_is_named_and_its_deletion_is_noticed"):
     client.update_alias(AliasName="alias/seal", TargetKeyId=new)
     client.schedule_key_deletion(KeyId=old)
     wait_for("the probe fails", lambda: problems("alone", "seal-failing"))
+    alone.assert_alert("SealFailing")
     assert status("alone")["hsms"][0]["seal-needs"] == old
     strongroom("server", "reseal", "--now", "--dir", alone.dir, "--listen", alone, "--seal", by_alias)
     assert status("alone")["hsms"][0]["seal-needs"] == new

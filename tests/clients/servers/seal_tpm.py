@@ -170,6 +170,7 @@ with case("changed_pcr_and_cleared_tpm_are_noticed_and_cured_without_a_restart")
     for fault, words in (lambda: tpm.extend("3"), messages.PCR_CHANGED), (lambda: tpm.tools("flock " + tpm.device + " tpm2_clear -c p").check_returncode(), messages.OTHER_TPM):
         fault()
         wait_for(words, lambda it=words: any(it in problem for problem in problems("prod", "seal-failing")))
+        first.assert_alert("SealFailing")
         strongroom("server", "reseal", "--now", "--dir", first.dir, "--listen", first, "--seal", f"{tpm.seal},pcrs=7")
         wait_for("it opens", lambda: not problems("prod", "seal-failing"))
     strongroom(*reseal(first, tpm.seal, "--weaken"))

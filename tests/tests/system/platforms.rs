@@ -36,6 +36,15 @@ fn a_token_seals_although_another_reader_holds_an_unknown_card() {
     region.strongroom("down").ok();
     region.strongroom("up").args(["--seal", &uri]).ok();
     assert_eq!(region.hsms()[0]["seal"], "pkcs11");
+
+    // Without its token, the HSM would not start again.
+    let process = region.hsms()[0]["process-id"].clone();
+    std::fs::rename(scratch.file("tokens"), scratch.file("unplugged")).expect("the token");
+    region.strongroom("upgrade").fails();
+    assert!(process.is_number() && region.hsms()[0]["process-id"] == process);
+    std::fs::rename(scratch.file("unplugged"), scratch.file("tokens")).expect("the token");
+    region.strongroom("upgrade").ok();
+    assert_ne!(region.hsms()[0]["process-id"], process);
 }
 
 #[test]

@@ -131,14 +131,11 @@ pub(crate) fn of_services(cluster_dir: &ClusterDir) -> Vec<Problem> {
     problems
 }
 
-/// The named credentials that expire within a month. One that has expired is only listed.
+/// The named credentials that expire within a month, or have done so in the last.
 pub(crate) fn of_credentials(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Problem> {
-    let soon = calendar::now()..calendar::now() + 30 * calendar::DAY_SECONDS;
-    let credentials = status
-        .ownership
-        .iter()
-        .flat_map(|it| &it.credentials)
-        .filter(|it| soon.contains(&it.expires));
+    let now = calendar::now();
+    let credentials =
+        status.ownership.iter().flat_map(|it| &it.credentials).filter(|it| it.is_near_expiry(now));
     let describe = |it: &NamedCredential| {
         let (name, time) = (shell_quote(&it.name), calendar::extended_time(it.expires));
         let command = format!(
@@ -146,9 +143,12 @@ pub(crate) fn of_credentials(cluster_dir: &ClusterDir, status: &StatusReply) -> 
             it.role,
             cluster_dir.dir_option()
         );
+        let verb = if it.expires > now { "is" } else { "was" };
         Problem::new(
             ProblemKind::CertificateExpiring,
-            format!("the credential {name} is valid until {time}: run `{command}`"),
+            format!(
+                "the credential {name} {verb} valid until {time}: run `{command}`, or revoke it"
+            ),
         )
     };
     credentials.map(describe).collect()
@@ -225,5 +225,24 @@ fn connect(cluster_dir: &ClusterDir, hsm: &HsmDescription) -> Result<(), strongr
         // A control plane has no client certificate, so it stops after the HSM's half of the handshake.
         ConnectTarget::Cluster(cluster) => strongroom_client::identify(cluster, &server).map(drop),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_wire::ownership::Ownership;
+
+    use super::*;
+
+    #[test]
+    fn credential_is_reported_for_a_month_before_and_after_its_expiry() {
+        let is_reported = |days: i64| {
+            let expires = calendar::now().saturating_add_signed(days * 86_400);
+            let credentials = vec![NamedCredential { expires, ..NamedCredential::default() }];
+            let ownership = Some(Ownership { credentials, ..Ownership::default() });
+            let status = StatusReply { ownership, ..StatusReply::default() };
+            !of_credentials(&ClusterDir::at("prod".as_ref()), &status).is_empty()
+        };
+        assert_eq!([-31, -29, 29, 31].map(is_reported), [false, true, true, false]);
     }
 }

@@ -26,10 +26,7 @@ pub(crate) fn unfinished_commands(cluster_dir: &ClusterDir, best: &StatusReply) 
         .flat_map(|it| &it.unfinished)
         .filter(|it| !it.is_complete(&best.members));
     let describe = |record: &UnfinishedCommand| {
-        let absent = record
-            .joining
-            .iter()
-            .find(|it| best.members.iter().all(|member| member.name != it.name));
+        let absent = record.not_joined(&best.members).next();
         let give_up = absent.filter(|_| record.kind() == CommandKind::Members).map(|it| {
             format!(
                 ", or give the new server up: `strongroom leave {} --force{option}`",

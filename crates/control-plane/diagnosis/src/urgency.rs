@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use strongroom_monitoring::is_serving;
 use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::health::{Problem, ProblemKind};
-use strongroom_wire::message::ClusterPhase;
+use strongroom_wire::message::{ClusterPhase, MemberRole};
 
 /// The kinds that cause others, in the order in which to cure them.
 const CAUSES: [ProblemKind; 7] = [
@@ -19,8 +19,6 @@ const CAUSES: [ProblemKind; 7] = [
     ProblemKind::NoLeader,
     ProblemKind::HsmDataLost,
 ];
-/// The log level that version 0.5.0 knows.
-const FIRST_LEVEL_WITH_TIME_LEFT: u32 = 4;
 
 /// Puts outages first, and among equally severe problems the causes.
 pub(crate) fn sort(problems: &mut [Problem]) {
@@ -52,16 +50,21 @@ impl ClientService {
         statuses: impl Iterator<Item = &'a StatusReply> + Clone,
         has_leader: bool,
     ) -> Option<Self> {
-        statuses.clone().find(|it| it.phase() == ClusterPhase::Active)?;
+        // An HSM with a full disk has an outdated list.
+        let active = statuses.clone().filter(|it| it.phase() == ClusterPhase::Active);
+        let members = &active.max_by_key(|it| it.log_index)?.members;
+        let voters = || members.iter().filter(|it| it.role() != MemberRole::Learner);
+        let is_full = |id: &str| statuses.clone().any(|it| it.hsm_id == id && it.disk_full);
+        let has_room =
+            2 * voters().filter(|it| is_full(&it.hsm_id)).count() < voters().count().max(1);
         let serving = statuses.filter(|it| !it.witness && is_serving(it));
-        let is_unknown = |it: &&StatusReply| {
-            it.state() == HsmState::CutOff && it.level_known < FIRST_LEVEL_WITH_TIME_LEFT
-        };
+        let is_unknown =
+            |it: &&StatusReply| it.state() == HsmState::CutOff && !it.is_at_least_0_5_0();
         let (unknown, known): (Vec<_>, Vec<_>) = serving.partition(is_unknown);
         let longest = known.iter().map(|it| it.serving_seconds_left.unwrap_or(u64::MAX)).max();
         Some(Self {
             uses_keys: Some(longest.is_some()).filter(|works| *works || unknown.is_empty()),
-            makes_changes: longest.is_some() && has_leader,
+            makes_changes: longest.is_some() && has_leader && has_room,
             seconds_left: longest.filter(|it| *it != u64::MAX),
         })
     }
@@ -84,5 +87,38 @@ impl ClientService {
                 left.div_ceil(60)
             )),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_wire::admin::MemberStatus;
+
+    use super::*;
+
+    #[test]
+    fn changes_fail_without_a_majority_of_disks_with_room() {
+        let makes_changes = |full: &[bool]| {
+            let ids = || (0..full.len()).map(|it| it.to_string());
+            let members: Vec<_> = ids()
+                .map(|hsm_id| MemberStatus {
+                    hsm_id,
+                    role: MemberRole::Voter.into(),
+                    ..MemberStatus::default()
+                })
+                .collect();
+            let status = |(hsm_id, disk_full): (String, &bool)| StatusReply {
+                hsm_id,
+                disk_full: *disk_full,
+                members: members.clone(),
+                state: HsmState::Serving.into(),
+                phase: ClusterPhase::Active.into(),
+                ..StatusReply::default()
+            };
+            let statuses: Vec<_> = ids().zip(full).map(status).collect();
+            ClientService::of(statuses.iter(), true).unwrap().makes_changes
+        };
+        assert!(makes_changes(&[false]) && makes_changes(&[true, false, false]));
+        assert!(!makes_changes(&[true]) && !makes_changes(&[true, true, false]));
     }
 }

@@ -145,18 +145,24 @@ pub(crate) fn report_moved_members(
 }
 
 /// Reports the members' names that have resolved here, and no longer do. Clients and commands need them, and so does a
-/// member that moves. `resolved` lasts from one call to the next.
-pub(crate) fn check_names(server: &ServerSupervisor, resolved: &mut BTreeSet<String>) {
-    let members = server.sample().map(|it| it.status.members.clone()).unwrap_or_default();
-    let names = members.into_iter().map(|it| it.name).filter(|it| !it.is_empty());
-    let (found, mut lost): (Vec<_>, Vec<_>) = names.partition(|name| !resolve(name).is_empty());
-    resolved.extend(found);
-    lost.retain(|name| resolved.contains(name));
+/// member that moves.
+pub(crate) fn check_names(server: &ServerSupervisor) {
+    let (Some(claimed), Some(sample)) = (server.claimed(), server.sample()) else { return };
+    let names = sample.status.members.iter().map(|it| it.name.clone());
+    let (mut resolved, mut lost): (BTreeSet<_>, BTreeSet<_>) = names
+        .filter(|it| !it.is_empty() && it.parse::<IpAddr>().is_err())
+        .partition(|name| !resolve(name).is_empty());
+    lost.retain(|name| claimed.record.resolved_names.contains(name));
+    if !resolved.is_subset(&claimed.record.resolved_names) {
+        resolved.extend(lost.clone());
+        // The next check tries again.
+        let _ = server.update_claim(|record| record.resolved_names = resolved);
+    }
     let result = match lost.is_empty() {
         true => Ok(()),
         false => Err(usage!(
             "{}. Restore the name in DNS, or check this machine's resolver",
-            lost.join(", ")
+            Vec::from_iter(lost).join(", ")
         )),
     };
     let _ = server.record(ServerTask::Names, result);

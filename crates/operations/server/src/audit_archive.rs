@@ -16,6 +16,7 @@ use strongroom_wire::message::{
 use crate::backups::SCRATCH_DIR;
 use crate::claim::ClaimedServer;
 use crate::health::ServerTask;
+use crate::lock;
 use crate::supervisor::ServerSupervisor;
 
 /// The log is pruned from this part of its limit on. Below it, `strongroom audit query` finds recent records on the HSM.
@@ -57,13 +58,13 @@ impl AuditSchedule {
         }
     }
 
-    /// Archives now.
-    pub(crate) fn run(
-        &mut self,
-        server: &ServerSupervisor,
-        claimed: &ClaimedServer,
-        prune: bool,
-    ) -> Result {
+    /// Archives at a caller's request. A round on a mount that hangs keeps the lock, so it asks the storage first.
+    pub(crate) fn run_on_request(server: &ServerSupervisor, claimed: &ClaimedServer) -> Result {
+        ping(server)?;
+        lock(&server.audit).run(server, claimed, false)
+    }
+
+    fn run(&mut self, server: &ServerSupervisor, claimed: &ClaimedServer, prune: bool) -> Result {
         let result = server.record(ServerTask::AuditArchive, self.archive(server, claimed, prune));
         (self.has_failed, self.last_run) = (result.is_err(), Instant::now());
         result
@@ -75,10 +76,7 @@ impl AuditSchedule {
         claimed: &ClaimedServer,
         prune: bool,
     ) -> Result {
-        server
-            .audit_destination
-            .ping()
-            .map_err(Error::io(server.audit_destination.location().to_string()))?;
+        ping(server)?;
         let trust = TrustAnchors::under(claimed.customer_ca.der())
             .and_then(|it| it.and_former(claimed.former_cas()))
             .map_err(Error::other)?;
@@ -95,6 +93,11 @@ impl AuditSchedule {
         self.inventory_day = archive.inventory_day;
         result
     }
+}
+
+fn ping(server: &ServerSupervisor) -> Result {
+    let destination = &server.audit_destination;
+    destination.ping().map_err(Error::io(destination.location().to_string()))
 }
 
 /// The log of this server's HSM, over port 2224.

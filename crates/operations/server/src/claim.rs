@@ -1,5 +1,6 @@
 //! Who owns a server: nobody, until somebody proves its token; then the holder of one recovery kit.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,6 +36,9 @@ pub(crate) struct ClaimRecord {
     /// The newest [`Ownership`] that its HSM has shown, encoded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ownership: Vec<u8>,
+    /// The members' names that have resolved on this machine. Others may be meant for clients only.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub resolved_names: BTreeSet<String>,
 }
 
 impl ClaimRecord {

@@ -3,6 +3,7 @@
 //! Before a caller is authenticated, the server parses only TLS and the caller's certificate. The token's proof has a
 //! fixed length.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -134,6 +135,7 @@ fn serve_claim(
             claimed_from,
             start: HsmStart::NotYet,
             ownership: Vec::new(),
+            resolved_names: BTreeSet::new(),
         };
         *ownership = ClaimState::save(&server.settings.dir, record)?;
         tracing::info!(caller = %claimed_from, "{message}");

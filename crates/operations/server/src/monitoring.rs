@@ -11,6 +11,7 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode};
 use strongroom_aws::http::HttpServer;
 use strongroom_monitoring::{DiskSpace, HsmMetricsInput, MetricType, PrometheusText, hsm_metrics};
+use strongroom_pki::calendar;
 use strongroom_provisioner::driver::Driver as _;
 use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::admin::HsmState;
@@ -165,8 +166,14 @@ fn of_hsm(server: &ServerSupervisor, claimed: &ClaimedServer) -> String {
     let (sample, hsm) = (server.sample(), server.hsm(claimed));
     let disk = server.driver(&hsm).report().ok();
     let gateway = gateway::certificate_expiry(server).map(|expires| ("kms", expires));
-    let certificates: Vec<_> =
-        [("customerCA", claimed.customer_ca.expires())].into_iter().chain(gateway).collect();
+    let credentials =
+        claimed.ownership.credentials.iter().filter(|it| it.is_near_expiry(calendar::now()));
+    let credentials = credentials.map(|it| ("credential", it.expires));
+    let certificates: Vec<_> = [("customerCA", claimed.customer_ca.expires())]
+        .into_iter()
+        .chain(gateway)
+        .chain(credentials)
+        .collect();
     let last_backup_seconds = lock(&server.backups).newest_time();
     hsm_metrics(&[HsmMetricsInput {
         cluster_id: &claimed.claim().cluster_id,

@@ -1,6 +1,5 @@
 //! The life of a server: bind, start the periodic tasks, wait for a signal or a restart, stop the children.
 
-use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt as _;
@@ -127,10 +126,7 @@ fn start_tasks(server: &Arc<ServerSupervisor>) -> Result {
     repeat(server, "seal", SAMPLE_INTERVAL, |server| {
         crate::lock(&server.seal_probe).run_if_due(server)
     })?;
-    let mut resolved = BTreeSet::new();
-    repeat(server, "names", NAMES_INTERVAL, move |server| {
-        addresses::check_names(server, &mut resolved)
-    })?;
+    repeat(server, "names", NAMES_INTERVAL, |server| addresses::check_names(server))?;
     let mut backups = BackupSchedule::default();
     repeat(server, "backups", SAMPLE_INTERVAL, move |server| backups.run_if_due(server))?;
     repeat(server, "audit", SAMPLE_INTERVAL, |server| crate::lock(&server.audit).run_if_due(server))

@@ -14,6 +14,7 @@ use strongroom_provisioner::{Error, Result, bail};
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::refusal::RefusalKind;
 
+use crate::audit_archive::AuditSchedule;
 use crate::authorization::Peer;
 use crate::backups::{BackupState, ClusterBackups};
 use crate::claim::{ClaimState, ClaimedServer, HsmStart};
@@ -100,7 +101,7 @@ pub(crate) fn handle<'a>(
             return Ok((ServerReply::Report(server.driver(&hsm).report()?), follow_up));
         }
         ServerRequest::Relay => follow_up = FollowUp::Relay(Box::new(server.connect(claimed)?)),
-        ServerRequest::ArchiveAudit => lock(&server.audit).run(server, claimed, false)?,
+        ServerRequest::ArchiveAudit => AuditSchedule::run_on_request(server, claimed)?,
         ServerRequest::CreateBackup => {
             let stored = server.record(ServerTask::Backup, backups.create())?;
             return Ok((ServerReply::Backups(vec![stored]), follow_up));

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant, SystemTime};
 use rustix::process::{Pid, Signal, kill_process_group};
 use strongroom_files::escape::shell_quote;
 use strongroom_hsm::EXIT_SECRET_REFUSED;
+use strongroom_protocols::message_kinds::lacks_seal_check;
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_seal_providers::SealSetting;
 use strongroom_wire::PORT_SUPERVISOR;
@@ -29,16 +30,14 @@ const TIMEOUT: Duration = Duration::from_secs(110);
 /// The pause after a failure, unless the interval is shorter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const OUTPUT_BYTES_MAX: u64 = 16 * 1024;
-/// What a program of 0.4.0 says, to which an operator may be going back.
-const UNKNOWN_OPTION: &str = "unexpected argument '--check-seal'";
 
 /// When this server last tried its seal.
 pub(crate) struct SealProbe {
     last_run: Instant,
-    failure: Option<Failure>,
+    failure: Option<SealFailure>,
 }
 
-struct Failure {
+struct SealFailure {
     message: String,
     /// Another try with the same PIN would count towards the token's lock-out.
     is_pin_refused: bool,
@@ -78,7 +77,7 @@ impl SealProbe {
         // The sample comes first: an HSM writes its sealed file before it is ready.
         let is_ready = server.sample().is_some_and(|it| it.is_ready());
         let (is_running, file_times) = (lock(&server.hsm_process).is_running(), file_times(server));
-        let failure = |message, is_pin_refused| Failure {
+        let failure = |message, is_pin_refused| SealFailure {
             message,
             is_pin_refused,
             file_times: file_times.clone(),
@@ -90,7 +89,8 @@ impl SealProbe {
                 is_ready.then(|| failure("its sealed file is missing".to_owned(), false))
             }
             _ => match open_in_child() {
-                Ok((status, output)) if status.success() || output.contains(UNKNOWN_OPTION) => None,
+                // The operator may be going back to 0.4.0.
+                Ok((status, output)) if status.success() || lacks_seal_check(&output) => None,
                 Ok((status, output)) => Some(failure(
                     reason(status, &output),
                     status.code() == Some(EXIT_SECRET_REFUSED.into()),

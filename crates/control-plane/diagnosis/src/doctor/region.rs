@@ -45,7 +45,7 @@ pub(crate) fn check_file(cluster_dir: &ClusterDir, report: &mut DoctorReport) {
 /// The configuration with this machine's addresses for the servers, if it is that of an owner who gave `NAME=ADDRESS`.
 pub(crate) fn forwarded_config(cluster_dir: &ClusterDir, config: &Config) -> Option<Config> {
     let description = cluster_dir.find().ok()??;
-    let mut locations = description.hsms.iter().filter_map(HsmDescription::location);
+    let mut locations = description.locations();
     let is_own = config.source.as_ref() == Some(&cluster_dir.client_config());
     if is_own && locations.any(|location| location.via.is_some()) {
         let mut forwarded = client_config::read(cluster_dir).ok()?;
@@ -82,6 +82,9 @@ pub(crate) fn check_hsms(
     let statuses = driver::statuses(&cluster_dir, &description.staying());
     if let Some(status) = statuses.iter().flatten().max_by_key(|status| status.log_index) {
         if let Some(problem) = crate::backups::returned_servers(&cluster_dir, status) {
+            report.add(finding(KEYS, problem, SEE_STATUS));
+        }
+        for problem in health::of_credentials(&cluster_dir, status) {
             report.add(finding(KEYS, problem, SEE_STATUS));
         }
         for (what, remedy) in expiry::admission_warnings(&cluster_dir, status) {

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_files::escape::shell_quote;
 use strongroom_hsm::{
-    DiskReserve, LogDestination, child_environment, log_tail, mode_name, passphrase_credential,
-    start_detached,
+    DiskReserve, LogDestination, PassphraseSource, SealConfig, child_environment, log_tail,
+    mode_name, passphrase_credential, start_detached,
 };
 use strongroom_monitoring::HostReport;
 use strongroom_seal::write_atomically;
@@ -300,6 +300,21 @@ pub fn check_seal_change(
         }),
         _ => check_seal(new),
     }
+}
+
+/// Checks that the token of an HSM on this machine would open its secrets at a start.
+pub fn check_token_opens(host_dir: &HostDir, seal: &SealSetting, hsm: &HsmDescription) -> Result {
+    if hsm.host.is_some() || hsm.location().is_some() || !matches!(seal, SealSetting::Token(_)) {
+        return Ok(());
+    }
+    let config = SealConfig {
+        wanted: seal.spec(),
+        previous: None,
+        passphrase: PassphraseSource::CredentialOrPrompt,
+        server_cluster_id: None,
+    };
+    let open = || Ok(strongroom_hsm::check_seal(&config, &host_dir.hsm_dir(hsm))?);
+    try_seal_once(host_dir, seal, open).map(drop)
 }
 
 /// Runs `open`, which opens the seal, unless its token has refused the PIN before.

@@ -36,6 +36,7 @@ pub fn rolling_restart(
     let following = hsms.iter().filter(|hsm| !leads(hsm));
     for hsm in following.chain(hsms.iter().filter(leads)) {
         let prepare = || {
+            supervisor::check_token_opens(cluster_dir, &description.seal, hsm)?;
             wait_until_dispensable(cluster_dir, hsms, hsm)?;
             driver::status(cluster_dir, hsm)
         };

@@ -11,8 +11,15 @@ use strongroom_wire::backup::{BackupPosition, LineageOrigin};
 
 /// So that a command can still fetch the one that it has just listed.
 const CHANGE_BACKUPS_KEPT: usize = 3;
-/// In [`BackupCatalog::unread`]: this server is storing it, or has failed to read it back.
-pub(super) const NOT_READ_BACK: u64 = u64::MAX;
+
+/// Why a file does not count.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum UnreadFile {
+    /// This server is storing it, or has failed to read it back.
+    NotReadBack,
+    /// It is new in a listing. Its header is read once it has this size.
+    Listed { bytes_min: u64 },
+}
 
 #[derive(Default)]
 pub(super) struct BackupCatalog {
@@ -29,8 +36,8 @@ pub(super) struct BackupCatalog {
     /// The backups that were there at this server's start. Its disk may have been set back since they were made, and
     /// then has other changes under the same indexes.
     pub from_before_start: BTreeSet<BackupName>,
-    /// The files that don't count, because this server has not read them. Each with the size from which on it tries.
-    pub unread: BTreeMap<BackupName, u64>,
+    /// The files that don't count, because this server has not read them.
+    pub unread: BTreeMap<BackupName, UnreadFile>,
 }
 
 impl BackupCatalog {
@@ -59,10 +66,15 @@ impl BackupCatalog {
             if known.is_some_and(|it| it > *bytes)
                 || (known != Some(*bytes) && (due.len() < count || !self.files.is_empty()))
             {
-                let least = self.unread.entry(name.clone()).or_default();
-                *least = known.unwrap_or(0).max(*least);
+                let unread =
+                    self.unread.entry(name.clone()).or_insert(UnreadFile::Listed { bytes_min: 0 });
+                if let UnreadFile::Listed { bytes_min } = unread {
+                    *bytes_min = known.unwrap_or(0).max(*bytes_min);
+                }
             }
-            if due.len() < count && self.unread.get(name).is_some_and(|least| least <= bytes) {
+            if due.len() < count
+                && matches!(self.unread.get(name), Some(UnreadFile::Listed { bytes_min }) if bytes_min <= bytes)
+            {
                 due.push(name.clone());
             }
         }
@@ -71,7 +83,7 @@ impl BackupCatalog {
 
     /// Forgets the files that are gone. One that is being stored may not be listed yet.
     pub(super) fn forget_unread(&mut self, is_gone: impl Fn(&BackupName) -> bool) {
-        self.unread.retain(|name, least| *least == NOT_READ_BACK || !is_gone(name));
+        self.unread.retain(|name, unread| *unread == UnreadFile::NotReadBack || !is_gone(name));
     }
 
     /// A backup that this server has failed to read back, and that would otherwise make a new one of this kind needless.
@@ -85,7 +97,7 @@ impl BackupCatalog {
             BackupKind::Change => name.position >= Some(self.position),
             _ => name.kind == kind && (name.time_ms / 1000).abs_diff(now) < interval.as_secs(),
         };
-        let mut failed = self.unread.iter().rev().filter(|(_, least)| **least == NOT_READ_BACK);
+        let mut failed = self.unread.iter().rev().filter(|(_, it)| **it == UnreadFile::NotReadBack);
         failed.find(|(name, _)| is_current(name)).map(|(name, _)| name.clone())
     }
 

@@ -21,12 +21,13 @@ use std::path::Path;
 use strongroom_hsm::describe_backup;
 use strongroom_pki::calendar;
 use strongroom_protocols::server::StoredBackup;
+use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::backup_files::{BackupKind, BackupName, LineageNotes};
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_wire::backup::MakeBackup;
 use strongroom_wire::refusal::RefusalKind;
 
-use self::catalog::NOT_READ_BACK;
+use self::catalog::UnreadFile;
 pub(crate) use self::schedule::BackupSchedule;
 pub(crate) use self::scratch::{SCRATCH_DIR, clear_scratch_dir};
 use self::scratch::{ScratchFile, are_equal};
@@ -114,8 +115,7 @@ impl<'a> ClusterBackups<'a> {
             return Ok(());
         }
         let _turn = lock(backup_turn);
-        let status = self.server.connect(self.claimed)?.status()?;
-        lock(backups).observe(&status, settings);
+        self.observe(&mut self.server.connect(self.claimed)?)?;
         self.save_changes_if(|| lock(backups).unsaved.oldest().is_some())
     }
 
@@ -139,12 +139,17 @@ impl<'a> ClusterBackups<'a> {
     /// A request may come before the first sample of an HSM that has just joined.
     fn lineage(&self) -> u64 {
         let has_observed = lock(&self.server.backups).has_observed(&self.claimed.claim().hsm_id);
-        if !has_observed
-            && let Ok(status) = self.server.connect(self.claimed).and_then(|mut it| it.status())
-        {
-            lock(&self.server.backups).observe(&status, &self.server.settings);
+        if !has_observed && let Ok(mut hsm) = self.server.connect(self.claimed) {
+            let _ = self.observe(&mut hsm);
         }
         lock(&self.server.backups).catalog.position.lineage
+    }
+
+    /// Brings the state up to date with the HSM's history.
+    fn observe(&self, hsm: &mut AdminClient) -> Result {
+        let status = hsm.status()?;
+        lock(&self.server.backups).observe(&status, &self.server.settings);
+        Ok(())
     }
 
     /// Makes a backup, stores it and reads it back. Only then does it delete old ones. The caller holds `backup_turn`.
@@ -153,10 +158,10 @@ impl<'a> ClusterBackups<'a> {
         let made = ScratchFile::new(server)?;
         let mut earlier = lock(&server.backups).catalog.of_members();
         let request = MakeBackup { fleet: false, kit_key: claim.backup_key.clone() };
-        server.connect(self.claimed)?.back_up_for(&made.0, request)?;
+        let mut hsm = server.connect(self.claimed)?;
+        hsm.back_up_for(&made.0, request)?;
         // The last sample may be from before a recovery. The lost majority's backups would then expire as this cluster's.
-        let status = server.connect(self.claimed)?.status()?;
-        lock(&server.backups).observe(&status, &server.settings);
+        self.observe(&mut hsm)?;
         let header = describe_backup(&made.0).map_err(Error::file(&made.0))?;
         let position = header.position.ok_or_else(|| {
             Error::Failed("its HSM runs an older version: restart the server".into())
@@ -186,7 +191,7 @@ impl<'a> ClusterBackups<'a> {
     fn put_and_read_back(&self, name: &BackupName, file: &Path) -> Result<StoredBackup> {
         let (backups, copy) = (&self.server.backups, ScratchFile::new(self.server)?);
         let stored = self.store.describe(name, file.metadata().map_err(Error::file(file))?.len());
-        lock(backups).catalog.unread.insert(name.clone(), NOT_READ_BACK);
+        lock(backups).catalog.unread.insert(name.clone(), UnreadFile::NotReadBack);
         if let Err(error) = self.store.put(name, file) {
             // It may arrive all the same, and then counts like another server's.
             lock(backups).catalog.unread.remove(name);

@@ -32,8 +32,6 @@ use crate::claim::{ClaimRecord, TOKEN_FILE, identity, remove_if_present};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// It includes a passphrase's hash.
 const RESEAL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The log level that version 0.5.0 knows.
-const FIRST_LEVEL_WITH_RESEAL: u32 = 4;
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -120,7 +118,7 @@ impl LocalServer {
 
     /// Whether its HSM runs, and is of a version that takes a new seal then.
     pub(super) fn can_reseal(&self) -> bool {
-        self.status().is_some_and(|it| it.level_known >= FIRST_LEVEL_WITH_RESEAL)
+        self.status().is_some_and(|it| it.is_at_least_0_5_0())
     }
 
     /// Has the provider make a new key, and hands that to the running HSM.
