@@ -6,6 +6,7 @@ through a root shell on a TCP port, which only the script's own network namespac
 
 import atexit
 import base64
+import ipaddress
 import os
 import re
 import shlex
@@ -41,7 +42,7 @@ KERNEL_OPTIONS = [
 # The guest's clock counts 2 ns for each instruction, so that this machine's load causes no time-out in there. That clock
 # falls behind, so it suits only a guest whose servers have no clients outside.
 INSTRUCTION_CLOCK = ["-icount", "shift=1"]
-INITRAMFS_INIT = f"""#!/bin/busybox sh
+INITRAMFS_INIT = """#!/bin/busybox sh
 set -e
 export PATH=/bin
 busybox mount -t devtmpfs devtmpfs /dev
@@ -49,7 +50,7 @@ exec > /dev/console 2>&1
 for module in /modules/*; do busybox insmod $module; done
 until [ -e /dev/vda ] && busybox ip link set eth0 up; do busybox sleep 0.1; done
 busybox ip link set lo up
-busybox ip address add {ADDRESS}/16 dev eth0
+busybox ip address add {address}/16 dev eth0
 busybox mount -t ext4 /dev/vda /root
 busybox mount --move /dev /root/dev
 exec busybox switch_root /root /sbin/init
@@ -130,9 +131,9 @@ def busybox_root():
     return root
 
 
-def systemd_root(system):
+def systemd_root(system, name="root"):
     """A copy of a `debian.system`, with an ordinary user."""
-    root = Root("root")
+    root = Root(name)
     output_of("cp", "-aT", system, root.path)
     output_of("/usr/sbin/chroot", root.path, "/usr/sbin/useradd", "--create-home", "--shell=/bin/bash", USER)
     for pattern in ["usr/lib/systemd/system/*.target.wants/*", "etc/systemd/system/*.wants/*", "usr/lib/systemd/system-generators/*"]:
@@ -151,42 +152,53 @@ def systemd_root(system):
     return root
 
 
-def make_disk(name, *options):
-    output_of("/sbin/mke2fs", "-q", "-t", "ext4", "-J", "size=32", "-N", "100000", *options, FILES / name, "32G")
+def make_disk(path, *options):
+    output_of("/sbin/mke2fs", "-q", "-t", "ext4", "-J", "size=32", "-N", "100000", *options, path, "32G")
+
+
+def address_of(number):
+    return str(ipaddress.ip_address(ADDRESS) + number)
 
 
 class Guest:
-    """Boots `kernel` on `root`, which is /dev/vda. /dev/vdb is an empty ext4. `options` are for qemu."""
+    """Boots `kernel` on `root`, which is /dev/vda. /dev/vdb is an empty ext4. `options` are for qemu.
 
-    def __init__(self, kernel, root, modules=(), options=()):
-        self.kernel, self.options, self.console = kernel, options, FILES / "console.log"
+    Guests that run at once differ in `number`.
+    """
+
+    def __init__(self, kernel, root, modules=(), options=(), number=0):
+        self.kernel, self.options, self.number, self.address = kernel, options, number, address_of(number)
+        self.files = FILES / f"guest-{number}"
+        self.files.mkdir()
+        self.console = self.files / "console.log"
         root.write("/usr/local/bin/test-shell", SHELL, 0o755)
-        make_disk("vda", "-d", root.path)
-        make_disk("vdb")
+        make_disk(self.files / "vda", "-d", root.path)
+        make_disk(self.files / "vdb")
         shutil.rmtree(root.path)
         self._make_initramfs(["virtio_pci", "virtio_blk", "virtio_net", "ext4", *modules])
-        sh("ip tuntap add tap0 mode tap; ip link set tap0 master containers up")
+        sh(f"ip tuntap add tap{number} mode tap; ip link set tap{number} master containers up")
         atexit.register(self._show_logs_after_failure)
         self.power_on()
 
     def _make_initramfs(self, modules):
-        initramfs = Root("initramfs")
+        initramfs = Root(f"{self.files.name}/initramfs")
         initramfs.copy(shutil.which("busybox"), "/bin/busybox")
-        initramfs.write("/init", INITRAMFS_INIT, 0o755)
+        initramfs.write("/init", INITRAMFS_INIT.format(address=self.address), 0o755)
         for number, (name, contents) in enumerate(self.kernel.modules(modules).items()):
             initramfs.write(f"/modules/{number:02}-{name}.ko", contents)
         sh(f"cd {initramfs.path}; mkdir dev root; find . | busybox cpio -o -H newc > ../initramfs.cpio 2> /dev/null")
 
     def power_on(self):
-        disks = [word for name in ["vda", "vdb"] for word in ["-drive", f"file={FILES / name},format=raw,if=virtio"]]
+        disks = [word for name in ["vda", "vdb"] for word in ["-drive", f"file={self.files / name},format=raw,if=virtio"]]
         # Linux shares the processors among sessions, and each HSM of the tests that run beside this one has its own.
         self.qemu = subprocess.Popen([
             # Without AVX2: its emulation is slower than the code that it would replace.
             "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere,+rdrand", "-m", "3072", *self.options,
             "-machine", "q35", "-nodefaults", "-display", "none", "-no-reboot", "-serial", f"file:{self.console}",
-            "-kernel", self.kernel.image, "-initrd", FILES / "initramfs.cpio",
+            "-kernel", self.kernel.image, "-initrd", self.files / "initramfs.cpio",
             "-append", " ".join(KERNEL_OPTIONS), *disks,
-            "-netdev", "tap,id=net,ifname=tap0,script=no,downscript=no", "-device", "virtio-net-pci,netdev=net,romfile=",
+            "-netdev", f"tap,id=net,ifname=tap{self.number},script=no,downscript=no",
+            "-device", f"virtio-net-pci,netdev=net,romfile=,mac=52:54:00:00:00:{self.number:02}",
         ], stdin=subprocess.DEVNULL, start_new_session=True)
         wait_for("the guest's shell listens", self._listens, TIMEOUT_SECONDS, pause=0.5)
         step(f"booted Linux {self.run('uname -r').strip()}")
@@ -195,7 +207,7 @@ class Guest:
         assert self.qemu.poll() is None, "qemu has ended"
         with socket.socket() as probe:
             probe.settimeout(2)
-            return probe.connect_ex((ADDRESS, SHELL_PORT)) == 0
+            return probe.connect_ex((self.address, SHELL_PORT)) == 0
 
     def cut_power(self):
         """The guest loses its page cache. What it has handed to its disks stays, whether or not it has flushed them."""
@@ -210,7 +222,7 @@ class Guest:
     def attempt(self, script, stdin=b"", timeout=TIMEOUT_SECONDS):
         """Runs a shell script as root. Returns its exit status, or None if the guest hung up, and all that it printed."""
         output = b""
-        with socket.create_connection((ADDRESS, SHELL_PORT), timeout) as connection:
+        with socket.create_connection((self.address, SHELL_PORT), timeout) as connection:
             connection.sendall(base64.b64encode(script.encode()) + b"\n" + stdin)
             connection.shutdown(socket.SHUT_WR)
             # A process in the background may keep the connection open.

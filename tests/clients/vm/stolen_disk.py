@@ -9,19 +9,19 @@ import mmap
 import os
 import re
 import secrets
-import subprocess
 import sys
 from pathlib import Path
 
 import debian
 from debian import output_of
-from guest import ADDRESS, FILES, TIMEOUT_SECONDS, Guest, step, systemd_root
+from guest import ADDRESS, TIMEOUT_SECONDS, step, systemd_root
 import messages
 from kmip.core.enums import CryptographicAlgorithm
 from kmip.pie.client import ProxyKmipClient
 from kmip.pie.objects import SymmetricKey
 from owner import laptop, printed, printed_block
 from runner import REPOSITORY, isolate, set_names, wait_for
+from tpm_guest import GuestWithTpm
 
 sys.path.append(str(REPOSITORY / "tests/clients/servers"))
 
@@ -35,43 +35,16 @@ KNOWN_KEY = secrets.token_bytes(32)
 POWER_CUTS = 10
 
 
-class GuestWithTpm(Guest):
-    tpm_state, tpm = "tpm", None
-
-    def power_on(self):
-        if self.tpm:
-            self.tpm.kill()
-            self.tpm.wait()
-        os.makedirs(self.tpm_state, exist_ok=True)
-        socket = FILES / "tpm.sock"
-        socket.unlink(missing_ok=True)
-        self.tpm = subprocess.Popen(["swtpm", "socket", "--tpm2", "--tpmstate", f"dir={self.tpm_state}", "--ctrl", f"type=unixio,path={socket}"])
-        wait_for("swtpm listens", socket.exists)
-        firmware = ["-bios", "/usr/share/ovmf/OVMF.fd"] if IS_UEFI else []
-        self.options = [*firmware, "-chardev", f"socket,id=t,path={socket}", "-tpmdev", "emulator,id=tpm,chardev=t", "-device", "tpm-tis,tpmdev=tpm"]
-        super().power_on()
-
-    def cut_power(self):
-        # First, or swtpm would shut its TPM down in order.
-        self.tpm.kill()
-        super().cut_power()
-
-
 def boot(kernel, system):
     root = systemd_root(system)
     root.write("/etc/hosts", Path("/etc/hosts").read_text() + "127.0.1.1 guest\n")
     root.copy(PACKAGE, f"/root/{PACKAGE.name}")
     root.copy("token", "/root/token")
-    for unit in ["systemd-udevd.service", "systemd-udev-trigger.service"]:
-        root.link(f"/usr/lib/systemd/system/sysinit.target.wants/{unit}", f"../{unit}")
-    # Other devices would only cost time.
-    root.write("/etc/systemd/system/systemd-udev-trigger.service.d/tpm.conf",
-               "[Service]\nExecStart=\nExecStart=udevadm trigger --action=add --subsystem-match=tpmrm\n")
     if not IS_UEFI:
         # As on a machine without the distribution's TPM packages.
         (root.path / "usr/lib/udev/rules.d/60-tpm-udev.rules").unlink()
         output_of("/usr/sbin/chroot", root.path, "/usr/sbin/userdel", "tss")
-    return GuestWithTpm(kernel, root)
+    return GuestWithTpm(kernel, root, firmware=["-bios", "/usr/share/ovmf/OVMF.fd"] if IS_UEFI else [])
 
 
 def wait_for_status(words):
@@ -158,7 +131,7 @@ def known_secrets():
 def found_on_disk(patterns):
     """Searches the whole image, its free blocks too. Holes were never written."""
     found, end = set(), 0
-    with open(FILES / "vda", "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as disk:
+    with open(guest.files / "vda", "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as disk:
         while True:
             try:
                 start = os.lseek(file.fileno(), end, os.SEEK_DATA)
@@ -194,7 +167,7 @@ def change_seals():
     assert sealed()[:200] != before[:200]
     guest.run(printed("seal", "pcrs=7"))
     guest.run(f"tpm2_pcrextend 7:sha256={'1' * 64}")
-    refused(messages.PCR_CHANGED, "strongroom server reseal")
+    refused(messages.PCR_CHANGED, "strongroom server setup")
     assert_serves("tpm")
     guest.reboot()
     assert_serves("tpm")

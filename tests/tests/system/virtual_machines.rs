@@ -71,6 +71,12 @@ fn disk_sealed_to_a_tpm_has_no_keys_under_uefi() {
     run_with_package("stolen_disk", |script| script.arg("uefi"));
 }
 
+#[test]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+fn three_servers_survive_a_hanging_nfs_server_and_changed_tpms() {
+    run_with_package("shared_storage", |script| script);
+}
+
 fn run_units(more: impl FnOnce(Program) -> Program) {
     run_with_package("packaged_units", more);
 }
