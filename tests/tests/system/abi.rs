@@ -16,7 +16,7 @@ use strongroom_tests::{
 const PIN_VARIABLE: &str = "STRONGROOM_TEST_PIN";
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn the_suites_pass_on_a_cluster() {
     let mut region = Region::cluster("abi", 3);
     let patient = region.patient_config().display().to_string();

@@ -37,7 +37,7 @@ fn release_0_3_0_reads_the_records_of_piled_up_uses() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn oversized_record_of_0_3_0_is_exported_archived_and_pruned() {
     let Some(old) = released_program("0.3.0") else { return };
     let region = Region::made_by(&old, "audit-oversized", 1);

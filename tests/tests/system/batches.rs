@@ -14,7 +14,7 @@ fn lists_event_loops_and_threads_sign_on_a_token() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn no_open_request_is_lost_with_an_hsm_that_stands_still_or_dies() {
     const SIGSTOP: &str = "19";
     const SIGKILL: &str = "9";

@@ -84,7 +84,7 @@ fn status_tells_programs_who_leads_who_lags_and_what_there_is_to_do() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn a_whole_region_moves_to_other_addresses_and_no_key_is_lost() {
     for mut region in [Region::cluster("moving", 3), Region::with_witness("moving-witness")] {
         let keys = labels(&region);

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use strongroom_tests::{Region, kill_hard, logged_in, stop};
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn hsms_that_are_repaired_one_after_the_other_end_equal() {
     let mut region = Region::cluster("repairs", 3);
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));

@@ -22,7 +22,7 @@ fn run(script: &str) {
 }
 
 #[test]
-#[ignore = "needs root for a network namespace: cargo xtask test --system"]
+#[ignore = "a long form that needs root for a network namespace: cargo xtask test --full --system"]
 fn a_person_gets_from_an_empty_region_to_a_signature() {
     run("first_start.py");
 }

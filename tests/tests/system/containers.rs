@@ -26,7 +26,7 @@ fn every_port_of_the_region_is_reachable_and_authenticated() {
 }
 
 #[test]
-#[ignore = "needs root for namespaces: cargo xtask test --system"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn sigterm_stops_a_container_cleanly_at_any_moment() {
     run_with("stops", |script| script);
 }

@@ -106,13 +106,13 @@ fn awss_cli_does_every_operation_and_tells_each_error_that_is_declared() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn a_cluster_outlives_its_control_plane_its_hsms_and_a_time_without_any() {
     assert!(run("lifecycle").contains("lifecycle: done"));
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn the_operators_commands_work_on_a_control_plane_as_on_up_and_agree_with_the_api() {
     assert!(run("commands").contains("commands: done"));
 }
@@ -129,7 +129,7 @@ fn where_the_owner_says_who_joins_an_hsm_waits_for_the_owners_word_on_its_host()
 }
 
 #[test]
-#[ignore = "needs root for a network namespace: cargo xtask test --system"]
+#[ignore = "a long form that needs root for a network namespace: cargo xtask test --full --system"]
 fn hsms_on_other_machines_outlive_control_plane_and_agents_and_a_lost_one_is_replaced() {
     assert!(run("hosts").contains("hosts: done"));
 }

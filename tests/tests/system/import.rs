@@ -17,7 +17,7 @@ fn run(script: &str, in_target: impl FnOnce(&str) -> Program) {
 }
 
 #[test]
-#[ignore = "needs root to read the importer's memory map: cargo xtask test --system"]
+#[ignore = "a long form that needs root to read the importer's memory map: cargo xtask test --full --system"]
 fn a_softhsm2_store_and_key_files_move_into_three_hsms() {
     let region = Region::cluster("import", 3);
     run("files.py", |python| region.program(python));

@@ -118,7 +118,7 @@ fn keytool_makes_keys_in_the_token_and_jarsigner_and_jsign_sign_with_them() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn keytool_makes_keys_in_the_cluster_and_jarsigner_and_jsign_sign_with_them() {
     let java = Java::on_a_cluster("java-cluster");
     java.make_pairs();

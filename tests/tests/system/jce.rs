@@ -41,7 +41,7 @@ fn use_locally(token: &LocalToken) {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn the_examples_do_what_they_say() {
     let (region, other) = (Region::up("jce-examples"), Region::up("jce-other"));
     let start = |name: &str| region.program(name);

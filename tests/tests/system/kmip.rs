@@ -69,7 +69,7 @@ fn certificates_opaque_objects_and_derived_keys_work() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn appliances_connect_and_refusals_are_logged() {
     script(&with_gateway(Region::up("kmip-appliances")), "appliances.py")
         .arg(unused_address())
@@ -118,7 +118,7 @@ fn oasis_mandatory_cases_pass() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn no_acknowledged_key_is_lost_when_gateways_and_hsms_are_killed() {
     let region = with_gateway(Region::cluster("kmip-kills", 3));
     let rounds = if full() { "20" } else { "2" };

@@ -54,7 +54,7 @@ fn no_other_region_acts_as_a_kms_emulator() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn gateways_work_side_by_side_while_they_and_an_hsm_are_killed() {
     let region = Region::with_kms("gateways", 3);
     pytest_matching(&region, &["gateways"], &format!("not {READS_MEMORY}"));
@@ -67,7 +67,7 @@ fn a_gateway_records_each_use_and_keeps_no_plaintext() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn kubernetes_and_awss_kms_are_served_while_hsms_are_killed() {
     pytest(&Region::with_kms("xks", 3), &["kubernetes", "xks"]);
 }

@@ -22,7 +22,7 @@ pub(crate) fn pages_with(python: &Path, scratch: &Scratch) -> Program {
 }
 
 #[test]
-#[ignore = "needs root for namespaces: cargo xtask test --system"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn holders_and_operators_leave_while_a_program_signs() {
     pages_with(&crate::servers::python(), &Scratch::new("pages")).arg("people").ok();
 }

@@ -16,7 +16,7 @@ fn it_is_loaded_and_dropped_under_load_on_a_local_hsm() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn it_is_loaded_and_dropped_under_load_over_tls() {
     let region = Region::up("module-region");
     let path = compile("module", &region.scratch);

@@ -44,7 +44,7 @@ fn disturbed(site: &Site, server: &TlsServer, reload: &str) -> u64 {
 }
 
 #[test]
-#[ignore = "needs a system daemon: cargo xtask test --system"]
+#[ignore = "a long form that needs a system daemon: cargo xtask test --full --system"]
 fn servers_and_clients_of_debian_keep_their_keys_in_hsms_that_die() {
     let site = Site::new("ossl-servers", 3);
     let (key, certificate) = site.certified("web", P256);

@@ -24,7 +24,7 @@ fn run(options: &str) {
 
 /// Two of three servers leave at once; and an HSM of the API's cluster must stay while another is cut off.
 #[test]
-#[ignore = "needs user namespaces and nft: cargo xtask test --system"]
+#[ignore = "a long form that needs user namespaces and nft: cargo xtask test --full --system"]
 fn short_seeds_keep_every_key_and_the_majority() {
     run("--seed 93 20 --steps 2");
 }

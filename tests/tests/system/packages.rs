@@ -167,7 +167,7 @@ fn the_commands_of_the_page_on_installing_work() {
 }
 
 #[test]
-#[ignore = "needs root for namespaces: cargo xtask test --system"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn production_page_takes_three_machines_from_empty_to_a_restore() {
     crate::servers::run_with("production", |script| script.env("PACKAGE", made(".deb")));
 }

@@ -107,7 +107,7 @@ fn status_names_the_kinds_of_released_servers_too() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn init_add_replace_and_restore_finish_after_being_killed() {
     run("kills");
 }
@@ -132,7 +132,7 @@ fn outdated_copy_of_the_directory_is_refused_and_updated() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn servers_restart_back_up_archive_and_serve_kms_and_kmip() {
     run_with("duties", |script| script.env("S3", moto_server()));
 }
@@ -144,7 +144,7 @@ fn servers_move_are_pinned_zeroised_and_given_up() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn servers_and_the_owners_commands_work_with_little_locked_memory() {
     run("locked_memory");
 }
@@ -162,19 +162,19 @@ fn read_only_destination_is_reported_with_the_drop_in() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn failed_gateways_are_reported_and_the_printed_cures_work() {
     run("health");
 }
 
 #[test]
-#[ignore = "needs root for network namespaces: cargo xtask test --system"]
+#[ignore = "a long form that needs root for network namespaces: cargo xtask test --full --system"]
 fn clone_is_fenced_and_gateways_start_without_dns() {
     run("names");
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn commands_name_a_childs_panic_and_its_log() {
     run("panics");
 }
@@ -214,13 +214,13 @@ fn cluster_that_0_3_0_restored_counts_as_another_branch() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn backups_beyond_one_line_are_listed() {
     run("many_backups");
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn released_clusters_move_onto_servers() {
     run("moving");
 }
@@ -231,7 +231,7 @@ fn the_console_shows_a_cluster_of_servers_and_changes_nothing() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn a_client_follows_the_successor_key_and_refuses_the_old_one() {
     run_with("successor", |script| script.env("RELEASED_PROGRAMS", ""));
 }

@@ -68,12 +68,14 @@ pub(crate) fn test(arguments: &[String]) -> Result {
     set_verbose(is_verbose);
     let wanted = Wanted::new(&names)?;
     let mut times = Times::begin();
-    let (environment, programs) = prepare(scope, &wanted, &mut times)?;
+    let (checker, prepared) = in_parallel(
+        || if verifies && scope.system { dependencies::install_checker() } else { Ok(()) },
+        || prepare(scope, &wanted, &mut times),
+    );
+    let (environment, programs) = prepared?;
+    checker?;
     let mut skipped_checks = None;
     if verifies {
-        if scope.system {
-            dependencies::install_checker()?;
-        }
         skipped_checks = verify::check_sources()?;
         // Long forms run cargo themselves, so `target` must not change beside them.
         if scope.full {

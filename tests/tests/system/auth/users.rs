@@ -7,7 +7,7 @@ use super::Interactive;
 use crate::cli::calling::{User, anonymous, data, refusal, single};
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn no_user_is_inconsistent_whatever_dies_while_users_change() {
     let region = Region::cluster("user-kills", 3);
     let admin = User::admin(&region);

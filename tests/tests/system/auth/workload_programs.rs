@@ -100,7 +100,7 @@ fn pkcs11_ignores_the_pin() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn java_ignores_the_password() {
     let region = Region::up("workload-java");
     let examples = Java::compiled(&region.scratch, "examples");
