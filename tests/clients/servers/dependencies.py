@@ -1,9 +1,11 @@
 """What a restart or a restore depends on breaks under a running cluster. `status` and a metric say so, and the cure works."""
 
+import fcntl
 import os
 import re
 import shlex
 import sys
+from contextlib import contextmanager
 from pathlib import Path
 
 from harness import (ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, attempt, cli, labels, make_key, pkcs11_session, problems,
@@ -15,6 +17,16 @@ from cases import case, finish  # noqa: E402
 
 def printed(message, program):
     return shlex.split(re.search(f"`({program} [^`]*)`", message)[1])[1:]
+
+
+@contextmanager
+def held_lock(directory):
+    descriptor = os.open(directory, os.O_RDONLY)
+    fcntl.flock(descriptor, fcntl.LOCK_EX)
+    try:
+        yield
+    finally:
+        os.close(descriptor)
 
 
 def process_ids():
@@ -44,6 +56,8 @@ with case("upgrade_stops_no_hsm_whose_seal_is_lost"):
 with case("printed_cure_seals_the_running_hsm_anew"):
     cure = printed(message, "strongroom")
     refused("is weaker", *cure[:-1], "file")
+    with held_lock(next(Path(eager.dir).glob("hsms/hsm-*"))):
+        refused("is running", *cure)
     for server in servers:
         strongroom("server", "reseal", "--now", "--dir", server.dir, "--listen", server, *SEAL[:2])
     strongroom(*cure)
@@ -94,6 +108,13 @@ with case("backup_that_is_cut_short_no_longer_counts"):
     newest = max(Path("backups/changes").rglob("*.backup"))
     os.truncate(newest, newest.stat().st_size - 100)
     wait_for("another backup", lambda: status("prod") and max(Path("backups/changes").rglob("*.backup")) != newest)
+
+with case("doctor_has_a_backup_replaced_that_has_changed_in_place"):
+    make_key("prod", "overwritten")
+    wait_for_backup("prod")
+    newest = max(Path("backups/changes").rglob("*.backup"))
+    newest.write_bytes(newest.read_bytes()[:-100] + bytes(100))
+    wait_for("another backup", lambda: attempt("doctor", "--dir", "prod") and max(Path("backups/changes").rglob("*.backup")) != newest)
 
 with case("restore_offers_the_backup_before_a_damaged_one"):
     make_key("prod", "last")

@@ -143,6 +143,7 @@ def break_seal(guest, fault, words):
     assert words in laptop("strongroom doctor --dir prod || true")
     message = noticed(guest, "seal-failing", words, "SealFailing")
     assert "seal" in laptop("! strongroom upgrade --dir prod 2>&1")
+    assert "as the server's user" in guest.run("! strongroom server reseal --now --seal tpm:pcrs=7")
     guest.run(re.search(r"`(sudo [^`]+)`", message)[1])
     eventually("the seal opens", lambda: not problems("seal-failing"))
     assert hsm_process(guest) == before

@@ -124,7 +124,7 @@ pub(crate) fn handle<'a>(
         ServerRequest::DismissBackups(names) => {
             backups.edit_notes(|notes| notes.dismissed.extend(names))?
         }
-        ServerRequest::Probe => probe(server),
+        ServerRequest::Probe => probe(server, &backups),
         ServerRequest::RefreshBackups => backups.refresh_unless_busy(),
         ServerRequest::ListBackupServers => {
             return Ok((ServerReply::Servers(backups.servers_of_all_lineages()?), follow_up));
@@ -181,7 +181,7 @@ fn requirement(request: &ServerRequest) -> (CallerRole, Option<String>) {
 }
 
 /// Runs all probes. Their results are in the next status.
-fn probe(server: &ServerSupervisor) {
+fn probe(server: &ServerSupervisor, backups: &ClusterBackups<'_>) {
     let (asked, mut last) = (Instant::now(), lock(&server.last_requested_probe));
     if *last > Some(asked) {
         return;
@@ -193,6 +193,11 @@ fn probe(server: &ServerSupervisor) {
             // Without a thread, the schedule runs it.
             let _ = thread::Builder::new().spawn_scoped(scope, || lock(probe).run(server, true));
         }
+        let _ = thread::Builder::new().spawn_scoped(scope, || {
+            backups
+                .replace_newest_if_damaged()
+                .or_else(|error| server.record(ServerTask::Backup, Err(error)))
+        });
         let mut seal = lock(&server.seal_probe);
         if server.settings.seal_probe_interval.is_some() || seal.has_failed() {
             let _ = seal.run(server);

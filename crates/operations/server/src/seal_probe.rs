@@ -21,9 +21,9 @@ use strongroom_wire::PORT_SUPERVISOR;
 use strongroom_wire::refusal::RefusalKind;
 
 use crate::health::ServerTask;
+use crate::lock;
 use crate::setup::SERVICE_DIR;
 use crate::supervisor::ServerSupervisor;
-use crate::{ServerSettings, lock};
 
 /// A start allows a slow token 120 s, but so does the command that waits for this result.
 const TIMEOUT: Duration = Duration::from_secs(110);
@@ -99,7 +99,7 @@ impl SealProbe {
             },
         };
         self.last_run = Instant::now();
-        let error = self.failure.as_ref().map(|it| with_cure(&server.settings, &it.message));
+        let error = self.failure.as_ref().map(|it| with_cure(server, &it.message));
         server.record(ServerTask::Seal, error.map_or(Ok(()), Err))
     }
 }
@@ -170,7 +170,14 @@ fn reason(status: ExitStatus, output: &str) -> String {
     }
 }
 
-fn with_cure(settings: &ServerSettings, error: &str) -> Error {
+fn with_cure(server: &ServerSupervisor, error: &str) -> Error {
+    let settings = &server.settings;
+    let present = server
+        .claimed()
+        .and_then(|it| strongroom_hsm::present_seal(&settings.hsm_dir(it.claim())).ok()?);
+    let restart = present.filter(|it| !settings.seal.spec().matches(it)).map(|it| {
+format!("If you have just moved it to seal {}, restart the server with that --seal. Otherwise do", it.setting)
+});
     let command = match settings.dir == Path::new(SERVICE_DIR) {
         true => "sudo strongroom server reseal".to_owned(),
         false => format!(
@@ -181,6 +188,7 @@ fn with_cure(settings: &ServerSettings, error: &str) -> Error {
         ),
     };
     usage!(
-        "{error}. Do not stop the HSM. Repair the seal, or seal the running HSM anew on its machine, with this seal or another: `{command}`"
+        "{error}. {} not stop the HSM. Repair the seal, or seal the running HSM anew on its machine, with this seal or another: `{command}`",
+        restart.as_deref().unwrap_or("Do")
     )
 }

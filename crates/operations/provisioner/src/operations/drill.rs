@@ -34,9 +34,10 @@ pub fn run(
         progress.line("Another cluster with this id made this backup, so it does not count as this cluster's drill.");
         return outcome;
     }
-    if outcome.is_ok() {
-        notify_servers(cluster_dir, progress)?;
-    }
+    match &outcome {
+Ok(()) => notify_servers(cluster_dir, progress)?,
+Err(_) => progress.line("! If the stored file is damaged, run `strongroom backup create`, and repeat the drill."),
+}
     let drill = DrillResult {
         time: calendar::now(),
         failure: outcome.as_ref().err().map(Error::to_string),

@@ -16,7 +16,7 @@ mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::path::Path;
+use std::time::{Duration, Instant};
 
 use strongroom_hsm::describe_backup;
 use strongroom_pki::calendar;
@@ -29,13 +29,17 @@ use strongroom_wire::refusal::RefusalKind;
 
 use self::catalog::UnreadFile;
 pub(crate) use self::schedule::BackupSchedule;
+use self::scratch::ScratchFile;
 pub(crate) use self::scratch::{SCRATCH_DIR, clear_scratch_dir};
-use self::scratch::{ScratchFile, are_equal};
 pub(crate) use self::state::BackupState;
+use self::state::VerifiedBackup;
 use self::store::BackupStore;
 use crate::claim::ClaimedServer;
 use crate::lock;
 use crate::supervisor::ServerSupervisor;
+
+/// A viewer must not be able to cause downloads without end.
+const REREAD_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The backups of a claimed server's cluster.
 pub(crate) struct ClusterBackups<'a> {
@@ -168,7 +172,7 @@ impl<'a> ClusterBackups<'a> {
         })?;
         let name =
             BackupName::new(header.made_ms, &claim.hsm_id, (position, header.last_change), kind);
-        let stored = self.put_and_read_back(&name, &made.0)?;
+        let stored = self.put_and_read_back(&name, &made)?;
         lock(&server.backups).advance_to(position);
         // A backup has all that was committed before it began, unless the cluster's disks were set back.
         earlier.retain(|it| it.position > name.position && it.lineage() == position.lineage);
@@ -188,8 +192,8 @@ impl<'a> ClusterBackups<'a> {
     }
 
     /// Until this has succeeded, a listing that has the file does not count it.
-    fn put_and_read_back(&self, name: &BackupName, file: &Path) -> Result<StoredBackup> {
-        let (backups, copy) = (&self.server.backups, ScratchFile::new(self.server)?);
+    fn put_and_read_back(&self, name: &BackupName, made: &ScratchFile) -> Result<StoredBackup> {
+        let (backups, file, digest) = (&self.server.backups, &made.0, made.digest()?);
         let stored = self.store.describe(name, file.metadata().map_err(Error::file(file))?.len());
         lock(backups).catalog.unread.insert(name.clone(), UnreadFile::NotReadBack);
         if let Err(error) = self.store.put(name, file) {
@@ -198,8 +202,7 @@ impl<'a> ClusterBackups<'a> {
             return Err(error);
         }
         // A file that this server may not read stays: the owner may still restore from it.
-        self.store.get(name, &copy.0)?;
-        let is_intact = are_equal(file, &copy.0).map_err(Error::file(file))?;
+        let is_intact = self.stored_digest(name)? == digest;
         // Other servers would count a damaged one.
         if is_intact || self.store.remove(name).is_ok() {
             lock(backups).catalog.unread.remove(name);
@@ -211,7 +214,41 @@ impl<'a> ClusterBackups<'a> {
             );
             return Err(Error::Refusing(RefusalKind::Storage, message));
         }
+        lock(backups).last_stored =
+            Some(VerifiedBackup { name: name.clone(), digest, reread: None });
         Ok(stored)
+    }
+
+    fn stored_digest(&self, name: &BackupName) -> Result<Vec<u8>> {
+        let copy = ScratchFile::new(self.server)?;
+        self.store.get(name, &copy.0)?;
+        copy.digest()
+    }
+
+    /// Reads the whole newest backup again if this server has made it, and makes another if it has changed.
+    pub(crate) fn replace_newest_if_damaged(&self) -> Result {
+        // Otherwise a newer one is being made.
+        let Ok(_turn) = self.server.backup_turn.try_lock() else { return Ok(()) };
+        let mut state = lock(&self.server.backups);
+        let newest = state.catalog.own().next_back().map(|(name, _)| name.clone());
+        let is_due = |it: &&mut VerifiedBackup| {
+            Some(&it.name) == newest.as_ref()
+                && it.reread.is_none_or(|time| time.elapsed() >= REREAD_INTERVAL)
+        };
+        let Some(last) = state.last_stored.as_mut().filter(is_due) else { return Ok(()) };
+        last.reread = Some(Instant::now());
+        let VerifiedBackup { name, digest, .. } = last.clone();
+        drop(state);
+        // The probe and the listing report a file that can't be read, or is gone.
+        if self.stored_digest(&name).is_ok_and(|it| it != digest) {
+            tracing::error!(
+                "the backup {} has changed since it was stored: check that storage; making another",
+                name.text
+            );
+            lock(&self.server.backups).catalog.unread.insert(name.clone(), UnreadFile::NotReadBack);
+            self.store_new(name.kind)?;
+        }
+        Ok(())
     }
 
     /// Stores a backup that is due, unless the last one was as good and still can't be read. Retries would fill the storage.

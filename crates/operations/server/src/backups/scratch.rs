@@ -2,11 +2,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use strongroom_provisioner::Result;
+use strongroom_crypto::{Hash, Hasher};
 use strongroom_provisioner::directory::create_private_dir;
+use strongroom_provisioner::{Error, Result};
 
 use crate::supervisor::ServerSupervisor;
 
@@ -18,20 +19,6 @@ pub(crate) fn clear_scratch_dir(server: &ServerSupervisor) {
     let _ = fs::remove_dir_all(server.host_dir.dir().join(SCRATCH_DIR));
 }
 
-pub(super) fn are_equal(first: &Path, second: &Path) -> io::Result<bool> {
-    let (mut first, mut second) =
-        (BufReader::new(File::open(first)?), BufReader::new(File::open(second)?));
-    loop {
-        let (a, b) = (first.fill_buf()?, second.fill_buf()?);
-        let length = a.len().min(b.len());
-        if length == 0 || a[..length] != b[..length] {
-            return Ok(a.is_empty() && b.is_empty());
-        }
-        first.consume(length);
-        second.consume(length);
-    }
-}
-
 /// The path of a file that is deleted when this is dropped.
 pub(super) struct ScratchFile(pub PathBuf);
 
@@ -41,6 +28,21 @@ impl ScratchFile {
         let dir = server.host_dir.dir().join(SCRATCH_DIR);
         create_private_dir(&dir)?;
         Ok(Self(dir.join(NEXT.fetch_add(1, Ordering::Relaxed).to_string())))
+    }
+
+    /// SHA-256 of its contents.
+    pub(super) fn digest(&self) -> Result<Vec<u8>> {
+        let hash = || {
+            let (mut file, mut hasher) =
+                (BufReader::new(File::open(&self.0)?), Hasher::new(Hash::Sha256));
+            while let part @ [_, ..] = file.fill_buf()? {
+                let length = part.len();
+                hasher.update(part);
+                file.consume(length);
+            }
+            io::Result::Ok(hasher.finish())
+        };
+        hash().map_err(Error::file(&self.0))
     }
 }
 

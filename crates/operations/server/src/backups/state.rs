@@ -37,6 +37,7 @@ pub(crate) struct BackupState {
     pub(super) diverged: Vec<DivergedBackup>,
     pub(super) is_on_data_file_system: bool,
     pub(super) last_whole_listing: Option<Instant>,
+    pub(super) last_stored: Option<VerifiedBackup>,
     /// Why the last deletion has failed.
     deletion_error: Option<String>,
     /// `None` until the HSM has reported an active cluster.
@@ -47,6 +48,15 @@ pub(crate) struct BackupState {
     has_lost_backups: bool,
     record: BackupRecord,
     saved_record: BackupRecord,
+}
+
+/// A backup that this server has stored and read back.
+#[derive(Clone)]
+pub(super) struct VerifiedBackup {
+    pub name: BackupName,
+    pub digest: Vec<u8>,
+    /// When it was last read again for a caller.
+    pub reread: Option<Instant>,
 }
 
 /// `backups.json`: what must outlast a restart, and can't be at the destination.

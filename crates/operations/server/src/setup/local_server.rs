@@ -106,11 +106,17 @@ impl LocalServer {
             return Ok(());
         };
         if wanted.is_weaker_than(present) && !request.weaken {
+            let cure = match request.rotate {
+                true => "add --weaken".to_owned(),
+                false => format!(
+                    "run `strongroom server reseal --seal {} --weaken`",
+                    shell_quote(&wanted.setting)
+                ),
+            };
             bail!(
-                "this server has seal {}, and {} is weaker. If you mean that, run `strongroom server reseal --seal {} --weaken`",
+                "this server has seal {}, and {} is weaker. If you mean that, {cure}",
                 present.setting,
-                wanted.setting,
-                shell_quote(&wanted.setting)
+                wanted.setting
             );
         }
         Ok(())
@@ -119,6 +125,24 @@ impl LocalServer {
     /// Whether its HSM runs, and is of a version that takes a new seal then.
     pub(super) fn can_reseal(&self) -> bool {
         self.status().is_some_and(|it| it.is_at_least_0_5_0())
+    }
+
+    /// Keeps a second `reseal --now` out. It also refuses another user, for whom a seal may open that the server can't.
+    pub(super) fn lock_for_reseal(&self) -> Result<Option<File>> {
+        let Some(dir) = self.claim.as_ref().map(|it| self.settings.hsm_dir(it)) else {
+            return Ok(None);
+        };
+        let file = File::open(&dir).map_err(Error::file(&dir))?;
+        let user = file.metadata().map_err(Error::file(&dir))?.uid();
+        if user != rustix::process::geteuid().as_raw() {
+            bail!(
+                "run this command as the server's user, with its variables: `sudo -u '#{user}' …`"
+            );
+        }
+        if file.try_lock().is_err() {
+            bail!("another `strongroom server reseal` is running: wait for its end");
+        }
+        Ok(Some(file))
     }
 
     /// Has the provider make a new key, and hands that to the running HSM.

@@ -165,7 +165,9 @@ pub fn run(request: &SetupRequest, frontend: &dyn SetupFrontend, progress: &Prog
 /// Gives the HSM that runs in `settings.dir` a new key under `settings.seal`. Its present seal need not open.
 pub fn reseal_now(settings: ServerSettings, request: &SetupRequest, progress: &Progress) -> Result {
     strongroom_kit::protect_memory()?;
+    crate::check::check_passphrase(&settings)?;
     let server = LocalServer::new(settings)?;
+    let _lock = server.lock_for_reseal()?;
     server.check_weakening(request)?;
     let result = server.request_reseal(request.weaken).and_then(|()| server.reseal());
     server.cancel_reseal()?;
