@@ -7,14 +7,20 @@ import shlex
 import shutil
 import subprocess
 import sys
-from datetime import datetime, timezone
 from pathlib import Path
 
 from harness import (ADMIN_PIN, INIT, KIT, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, killed_at, labels, make_key, problems,
-                     refused_as, status, strongroom, wait_for)
+                     refused_as, status, strongroom, wait_for, wait_for_backup)
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish  # noqa: E402
+
+
+def objects_in_newest_backup():
+    """0 if a server has just deleted that file."""
+    newest = max(Path("backups").rglob("*.backup"), key=lambda it: int(re.search(r"-i(\d+)-", it.name)[1]))
+    found = re.search(r"(\d+) keys and other objects", attempt("backup", "show", newest, "--dir", "prod").stdout)
+    return int(found[1]) if found else 0
 
 
 def kit(number):
@@ -71,15 +77,15 @@ with case("rotation_lists_the_ways_in_that_outlive_it"):
     assert not Path("kit2").exists()
 
 with case("backups_go_on_when_the_command_is_killed_after_its_commit"):
+    wait_for_backup("prod")
+    before = wait_for("the header", objects_in_newest_backup)
     killed_at("has taken the new kit", *rotation(2))
     make_key("old", "newest")
-    # The directory has no `status` now. A backup's name begins with its time, and the next key causes one.
-    made = datetime.now(timezone.utc).strftime("%Y%m%dT%H%M%S.%f")
-    make_key("old", "next")
-    wait_for("a backup has the key", lambda: any(it.name > made for it in Path("backups").rglob("*.backup")))
+    # No directory has a working `status` now.
+    wait_for("a backup has the key", lambda: objects_in_newest_backup() > before)
     spare = Server()
     strongroom("restore", "backups", spare, "--dir", "copy", *kit(2), "--token-file", "token", "--yes", "--copy", "--new-passphrase-file", "passphrase")
-    assert labels("copy") >= {"payroll", "newest"}
+    assert labels("copy") == {"payroll", "newest"}
     spare.lose()
 
 with case("another_directory_ends_the_old_gateway_logins"):

@@ -86,7 +86,9 @@ pub fn plan(request: &Request, observation: &Observation, history: &History) -> 
         (None, Command::UpdateGateways) => planner.update_gateways(),
     };
     let needs = needs.and_then(|()| match request.command {
-        Command::Leave { .. } | Command::Replace { .. } => planner.check_key_is_new(),
+        Command::Leave { force: true, .. } | Command::Replace { force: true, .. } => {
+            planner.check_key_is_new()
+        }
         _ => Ok(()),
     });
     needs.err().unwrap_or(Decision::Done)

@@ -13,7 +13,7 @@ use strongroom_wire::message::MemberRole;
 
 use crate::planner::{Need, Planner};
 use crate::refusal::refuse;
-use crate::{Condition, Refusal, RefusalReason, Step, Target, is_member};
+use crate::{Condition, Observation, Refusal, RefusalReason, Step, Target, is_member};
 
 /// The time for a cluster to agree on a removal. It may be electing a leader, finishing another removal, or waiting to
 /// give a lost voter's vote to a learner.
@@ -117,18 +117,23 @@ impl<'a> Planner<'a> {
         if has_kept_key {
             self.report(
                 Step::KEPT_KEY,
-                format_args!("! another command has removed {} without --force, so the cluster has kept its key. `strongroom replace HSM --force{}` on any member replaces it", hsm.name(), self.option()),
+                format_args!(
+                    "! another command has removed {} without --force, so the cluster has kept its key. \
+                     `strongroom replace HSM --force{}` on any member replaces it",
+                    hsm.name(),
+                    self.option()
+                ),
             )?;
         }
         Ok(has_kept_key)
     }
 
-    /// Fails a command that has done all else, if a forced removal has not brought a new key.
+    /// Fails a forced command that has done all else, if it has not brought a new key.
     pub(crate) fn check_key_is_new(&self) -> Need {
-        if self
-            .history
-            .has_tried(|step| matches!(step, Step::Report { topic, .. } if topic == Step::KEPT_KEY))
-        {
+        let is_kept =
+            |step: &Step| matches!(step, Step::Report { topic, .. } if topic == Step::KEPT_KEY);
+        let generation = |state: &Observation| state.leader().map(|it| it.status.generation);
+        if self.history.has_tried(is_kept) && generation(self.state) == generation(self.initial()) {
             refuse!(InvalidRequest, "all else is done, but the cluster has no new key: see above");
         }
         Ok(())

@@ -99,7 +99,8 @@ fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, Un
         return Err("the module is configured for the cluster that you are sealing, which could then never start again. Name another with x-env=STRONGROOM_CONFIG=FILE".into());
     }
     if token.user_pin_final_try() {
-        return Err(UnsealError::PinRefused("the token's PIN has one try left, which Strongroom won't use. Correct the PIN file, and log in once by hand".into()));
+        let message = "the token's PIN has one try left, which Strongroom won't use. Correct the PIN file, and log in once by hand";
+        return Err(UnsealError::PinRefused(message.into()));
     }
     let pin = strongroom_files::read(&uri.pin_file, strongroom_files::text::decode)
         .map_err(failed(uri.pin_file.display()))?;

@@ -176,8 +176,9 @@ fn with_cure(server: &ServerSupervisor, error: &str) -> Error {
         .claimed()
         .and_then(|it| strongroom_hsm::present_seal(&settings.hsm_dir(it.claim())).ok()?);
     let restart = present.filter(|it| !settings.seal.spec().matches(it)).map(|it| {
-format!("If you have just moved it to seal {}, restart the server with that --seal. Otherwise do", it.setting)
-});
+        let moved = format!("If you have just moved it to seal {}", it.setting);
+        format!("{moved}, restart the server with that --seal. Otherwise do")
+    });
     let command = match settings.dir == Path::new(SERVICE_DIR) {
         true => "sudo strongroom server reseal".to_owned(),
         false => format!(

@@ -34,10 +34,12 @@ pub fn run(
         progress.line("Another cluster with this id made this backup, so it does not count as this cluster's drill.");
         return outcome;
     }
-    match &outcome {
-Ok(()) => notify_servers(cluster_dir, progress)?,
-Err(_) => progress.line("! If the stored file is damaged, run `strongroom backup create`, and repeat the drill."),
-}
+    if outcome.is_ok() {
+        notify_servers(cluster_dir, progress)?;
+    } else {
+        let cure = format!("strongroom backup create{}", cluster_dir.dir_option());
+        progress.line(format_args!("! If the stored file is damaged, run `{cure}`, and repeat."));
+    }
     let drill = DrillResult {
         time: calendar::now(),
         failure: outcome.as_ref().err().map(Error::to_string),

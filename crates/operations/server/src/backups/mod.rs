@@ -245,7 +245,14 @@ impl<'a> ClusterBackups<'a> {
                 "the backup {} has changed since it was stored: check that storage; making another",
                 name.text
             );
-            lock(&self.server.backups).catalog.unread.insert(name.clone(), UnreadFile::NotReadBack);
+            // If it stayed, it would displace a good one.
+            if self.store.remove(&name).is_err() {
+                lock(&self.server.backups)
+                    .catalog
+                    .unread
+                    .insert(name.clone(), UnreadFile::NotReadBack);
+            }
+            self.refresh(None)?;
             self.store_new(name.kind)?;
         }
         Ok(())
