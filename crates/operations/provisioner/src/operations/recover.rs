@@ -3,6 +3,7 @@
 //! The HSM checks the signatures, not this program: by the recovery keys that admins have set, or by customerCA.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use strongroom_description::HsmDescription;
 use strongroom_kit::RecoveryKit;
@@ -13,6 +14,10 @@ use crate::admin::AdminClient;
 use crate::directory::{ClusterDir, clusters, read_file};
 use crate::driver::OperatorCommands;
 use crate::{Error, Progress, Result, certificates, driver, usage};
+
+/// The time for the other survivors to rejoin the one that has restarted the cluster.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What the operator asks for.
 pub struct RecoveryRequest<'a> {
@@ -80,6 +85,14 @@ pub fn run(
         return Ok(Vec::new());
     }
     admin.recover(statement, signatures)?;
+    let ids: Vec<_> = survivors.iter().map(|hsm| hsm.hsm_id.clone()).collect();
+    let deadline = Instant::now() + REJOIN_TIMEOUT;
+    // The next command would find them on their way back. `status` names one that takes longer.
+    while recovered_members(&driver::statuses(&cluster_dir, &survivors), &ids).is_none()
+        && Instant::now() < deadline
+    {
+        std::thread::sleep(POLL_INTERVAL);
+    }
     progress.line(format_args!(
         "The cluster continues with {} of {} HSMs. {}; `strongroom status{option}` lists the remaining steps.",
         survivors.len(),
@@ -87,7 +100,7 @@ pub fn run(
         OperatorCommands::of(&cluster_dir).replace_removed_hsms(),
         option = cluster_dir.dir_option(),
     ));
-    Ok(survivors.into_iter().map(|hsm| hsm.hsm_id).collect())
+    Ok(ids)
 }
 
 /// The members, if the cluster is as a recovery leaves it: all respond, and with `named` survivors it has no others.
