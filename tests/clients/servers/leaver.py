@@ -19,7 +19,7 @@ from cases import case, finish  # noqa: E402
 def objects_in_newest_backup():
     """0 if a server has just deleted that file."""
     newest = max(Path("backups").rglob("*.backup"), key=lambda it: int(re.search(r"-i(\d+)-", it.name)[1]))
-    found = re.search(r"(\d+) keys and other objects", attempt("backup", "show", newest, "--dir", "prod").stdout)
+    found = re.search(r"(\d+) keys and other objects", attempt("backup", "show", newest).stdout)
     return int(found[1]) if found else 0
 
 
