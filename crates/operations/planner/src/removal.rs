@@ -133,7 +133,8 @@ impl<'a> Planner<'a> {
         let is_kept =
             |step: &Step| matches!(step, Step::Report { topic, .. } if topic == Step::KEPT_KEY);
         let generation = |state: &Observation| state.leader().map(|it| it.status.generation);
-        if self.history.has_tried(is_kept) && generation(self.state) == generation(self.initial()) {
+        let is_new = generation(self.initial()).is_some_and(|it| generation(self.state) > Some(it));
+        if self.history.has_tried(is_kept) && !is_new {
             refuse!(InvalidRequest, "all else is done, but the cluster has no new key: see above");
         }
         Ok(())

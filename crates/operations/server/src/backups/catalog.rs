@@ -140,6 +140,8 @@ impl BackupCatalog {
         };
         let older =
             self.of_kind(new.kind).filter(|it| *it != new && (!is_change || is_superseded(it)));
+        // One that may be damaged must not displace a good one.
+        let older = older.filter(|it| self.unread.get(it) != Some(&UnreadFile::NotReadBack));
         let mut older: Vec<_> = older.cloned().collect();
         older.truncate((older.len() + 1).saturating_sub(if is_change {
             CHANGE_BACKUPS_KEPT

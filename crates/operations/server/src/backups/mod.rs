@@ -245,15 +245,14 @@ impl<'a> ClusterBackups<'a> {
                 "the backup {} has changed since it was stored: check that storage; making another",
                 name.text
             );
-            // If it stayed, it would displace a good one.
-            if self.store.remove(&name).is_err() {
-                lock(&self.server.backups)
-                    .catalog
-                    .unread
-                    .insert(name.clone(), UnreadFile::NotReadBack);
-            }
-            self.refresh(None)?;
+            let unread = UnreadFile::NotReadBack;
+            lock(&self.server.backups).catalog.unread.insert(name.clone(), unread);
             self.store_new(name.kind)?;
+            // Only now, because the fault may be in reading.
+            if self.store.remove(&name).is_ok() {
+                self.refresh(None)?;
+                lock(&self.server.backups).catalog.unread.remove(&name);
+            }
         }
         Ok(())
     }
