@@ -9,6 +9,18 @@ from pathlib import Path
 RULES = Path(__file__).resolve().parents[2] / "deploy/monitoring/alerts.yml"
 
 
+def promtool(*arguments, text=None):
+    ran = subprocess.run(["promtool", *arguments], input=text, capture_output=True, text=True)
+    assert ran.returncode == 0, ran.stdout + ran.stderr
+
+
+def run_rule_tests(tests, step_minutes):
+    with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
+        json.dump({"rule_files": [str(RULES)], "evaluation_interval": f"{step_minutes}m", "tests": tests}, file)
+        file.flush()
+        promtool("test", "rules", file.name)
+
+
 def assert_fires(name, scrape):
     """The alert `Strongroom{name}` fires within 70 minutes if these metrics stay."""
     samples = [line.rsplit(" ", 1) for line in scrape.splitlines() if line.startswith("strongroom_")]
@@ -16,10 +28,6 @@ def assert_fires(name, scrape):
     now = lambda series: time.time() if "_timestamp_seconds" in series else 0
     series = [{"series": it, "values": f"{float(value) - now(it):f}+0x70"} for it, value in samples]
     expression = f'count(ALERTS{{alertname="Strongroom{name}", alertstate="firing"}}) > bool 0'
-    test = {"interval": "1m", "input_series": series,
+    test = {"name": name, "interval": "1m", "input_series": series,
             "promql_expr_test": [{"expr": expression, "eval_time": "70m", "exp_samples": [{"labels": "{}", "value": 1}]}]}
-    with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
-        json.dump({"rule_files": [str(RULES)], "evaluation_interval": "5m", "tests": [test]}, file)
-        file.flush()
-        ran = subprocess.run(["promtool", "test", "rules", file.name], capture_output=True, text=True)
-    assert ran.returncode == 0, (name, ran.stdout, ran.stderr)
+    run_rule_tests([test], 5)

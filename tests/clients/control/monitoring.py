@@ -8,9 +8,10 @@ import urllib.request
 from pathlib import Path
 
 from region import *
+from alerts import RULES, promtool, run_rule_tests
 
 SHIPPED = Path(__file__).resolve().parents[3] / "deploy/monitoring"
-RULES, DASHBOARD = SHIPPED / "alerts.yml", SHIPPED / "grafana-dashboard.json"
+DASHBOARD = SHIPPED / "grafana-dashboard.json"
 MINUTES = 35
 # All is well from minute 0 on. Each value is promtool's notation for a series without its length.
 HEALTHY = {
@@ -76,11 +77,6 @@ CASES = [
 ]
 
 
-def promtool(*arguments, text=None):
-    ran = subprocess.run(["promtool", *arguments], input=text, capture_output=True, text=True)
-    assert ran.returncode == 0, ran.stdout + ran.stderr
-
-
 def scrape():
     token = Path(DIR, "region/control/metrics-token").read_text()
     request = urllib.request.Request(f"http://{LISTEN}/metrics", headers={"Authorization": f"Bearer {token}"})
@@ -118,12 +114,9 @@ def check_rules():
     names = re.findall(r"alert: Strongroom(\w+)", RULES.read_text())
     assert sorted(names) == sorted(alert for _, alert, _ in CASES if alert), "each rule needs a case"
     assert RULES.read_text().count(" cure: ") == len(names), "each rule names its cure"
-    tests = Path(DIR, "rule-tests.json")
     # Cases of a whole day are evaluated once an hour, to save time.
     for step in (1, 60):
-        cases = [rule_test(*case, step) for case in CASES if (case[2] > MINUTES) == (step > 1)]
-        tests.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": f"{step}m", "tests": cases}))
-        promtool("test", "rules", str(tests))
+        run_rule_tests([rule_test(*case, step) for case in CASES if (case[2] > MINUTES) == (step > 1)], step)
 
 
 def check_dashboard_queries():

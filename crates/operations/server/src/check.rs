@@ -7,7 +7,7 @@ use strongroom_hsm::{DiskProtection, PassphraseSource, SealConfig};
 use strongroom_kit::protect_memory;
 use strongroom_protocols::server::ServerClaim;
 use strongroom_provisioner::directory::HostDir;
-use strongroom_provisioner::driver::supervisor::{check_seal, try_seal_once};
+use strongroom_provisioner::driver::supervisor::{check_seal, open_seal_once};
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal_providers::SealSetting;
 
@@ -75,15 +75,15 @@ pub fn check_seal_opens(settings: &ServerSettings) -> Result {
     };
     // Without the cures for an HSM that is down.
     let config = SealConfig { server_cluster_id: None, ..seal_config(settings, &claim.cluster_id) };
-    let open = || Ok(strongroom_hsm::check_seal(&config, &settings.hsm_dir(&claim))?);
-    try_seal_once(&HostDir::at(&settings.dir), &settings.seal, open).map(drop)
+    open_seal_once(&HostDir::at(&settings.dir), &settings.seal, &config, &settings.hsm_dir(&claim))
+        .map(drop)
 }
 
 /// Checks that a new HSM could take the place of this one, under a seal that is no weaker.
 pub(crate) fn check_new_seal(settings: &ServerSettings, claim: &ServerClaim) -> Result {
     let (config, dir) = (seal_config(settings, &claim.cluster_id), settings.hsm_dir(claim));
-    let try_new_key = || Ok(strongroom_hsm::check_seal(&config, &settings.dir)?);
-    let protection = try_seal_once(&HostDir::at(&settings.dir), &settings.seal, try_new_key)?;
+    let protection =
+        open_seal_once(&HostDir::at(&settings.dir), &settings.seal, &config, &settings.dir)?;
     // A damaged file is a reason to replace the HSM.
     let Ok(Some(header)) = strongroom_hsm::present_seal(&dir) else { return Ok(()) };
     let leaves_provider = !header.wrapped.is_empty() && !config.wanted.matches(&header);

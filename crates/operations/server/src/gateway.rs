@@ -38,18 +38,11 @@ struct GatewayRecord {
     sealed_pin: Vec<u8>,
 }
 
-/// The part of `gateway.json` that each status needs. The full reader would take a millisecond for the PIN's numbers.
-#[derive(Deserialize)]
-struct GatewayRecordInfo {
-    info: GatewayInfo,
-}
-
 /// What its gateways were last given.
 pub(crate) fn infos(server: &ServerSupervisor) -> impl Iterator<Item = GatewayInfo> {
-    GatewayKind::ALL.into_iter().filter_map(|kind| {
-        let file = std::fs::read(record_file(server, kind)).ok()?;
-        Some(serde_json::from_slice::<GatewayRecordInfo>(&file).ok()?.info)
-    })
+    GatewayKind::ALL
+        .into_iter()
+        .filter_map(|kind| Some(read_json::<GatewayRecord>(&record_file(server, kind)).ok()??.info))
 }
 
 /// A gateway's `user:password`.

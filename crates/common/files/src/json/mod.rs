@@ -3,6 +3,7 @@
 //! A member that resembles a known one is an error: `clusterKey` must not drop a pin. Any other is returned as
 //! a warning for the caller to show, so a file for a newer version still works.
 
+mod path;
 mod repeated;
 mod typed;
 

@@ -5,19 +5,20 @@ use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
+use super::path::JsonPath;
 use crate::text;
 
 /// The paths of the repeated members of a file that [`super::value`] has accepted.
 #[must_use]
 pub fn repeated(file: &[u8]) -> Vec<String> {
     let (text, mut found) = (text::decode_lossy(file), Vec::new());
-    let search = DuplicateKeyVisitor { path: String::new(), found: &mut found };
+    let search = DuplicateKeyVisitor { path: JsonPath::Root, found: &mut found };
     let _ = search.deserialize(&mut serde_json::Deserializer::from_str(&text));
     found
 }
 
 struct DuplicateKeyVisitor<'a> {
-    path: String,
+    path: JsonPath<'a>,
     found: &'a mut Vec<String>,
 }
 
@@ -47,7 +48,7 @@ impl<'de> Visitor<'de> for DuplicateKeyVisitor<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         for at in 0usize.. {
             let item =
-                DuplicateKeyVisitor { path: format!("{}[{at}]", self.path), found: self.found };
+                DuplicateKeyVisitor { path: JsonPath::Item(&self.path, at), found: self.found };
             if items.next_element_seed(item)?.is_none() {
                 break;
             }
@@ -58,11 +59,12 @@ impl<'de> Visitor<'de> for DuplicateKeyVisitor<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         let mut seen = BTreeSet::new();
         while let Some(name) = members.next_key::<String>()? {
-            let path = super::child(&self.path, &name);
-            if !seen.insert(name) {
-                self.found.push(path.clone());
+            let path = JsonPath::Member(&self.path, &name);
+            if seen.contains(&name) {
+                self.found.push(path.to_string());
             }
             members.next_value_seed(DuplicateKeyVisitor { path, found: self.found })?;
+            seen.insert(name);
         }
         Ok(())
     }

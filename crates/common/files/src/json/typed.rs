@@ -7,11 +7,12 @@ use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Visitor};
 use serde_json::{Error, Value};
 
+use super::path::JsonPath;
 use crate::ParseError;
 
 pub(super) fn parse<T: DeserializeOwned>(value: &Value) -> Result<(T, Vec<String>), ParseError> {
     let notes = RefCell::default();
-    let parsed = T::deserialize(JsonNode { value, path: String::new(), notes: &notes });
+    let parsed = T::deserialize(JsonNode { value, path: JsonPath::Root, notes: &notes });
     let ParseDiagnostics { warnings, failure } = notes.take();
     let parsed = parsed.map_err(|error| failure.unwrap_or(ParseError(error.to_string())))?;
     Ok((parsed, warnings))
@@ -24,13 +25,13 @@ struct ParseDiagnostics {
     failure: Option<ParseError>,
 }
 
-struct JsonNode<'a> {
+struct JsonNode<'a, 'p> {
     value: &'a Value,
-    path: String,
+    path: JsonPath<'p>,
     notes: &'a RefCell<ParseDiagnostics>,
 }
 
-impl<'a> JsonNode<'a> {
+impl<'a> JsonNode<'a, '_> {
     /// Visits the value. In an object, it visits only the `wanted` members.
     fn visit<V: Visitor<'a>>(
         &self,
@@ -40,13 +41,13 @@ impl<'a> JsonNode<'a> {
         let node = |path, value| JsonNode { value, path, notes: self.notes };
         let visited = match self.value {
             Value::Array(items) => {
-                let item = |(at, item)| node(format!("{}[{at}]", self.path), item);
+                let item = |(at, item)| node(JsonPath::Item(&self.path, at), item);
                 SeqDeserializer::new(items.iter().enumerate().map(item)).deserialize_any(visitor)
             }
             Value::Object(members) => {
                 let members = members.iter().filter(|(name, _)| wanted(name));
                 let members = members.map(|(name, value)| {
-                    (name.as_str(), node(super::child(&self.path, name), value))
+                    (name.as_str(), node(JsonPath::Member(&self.path, name), value))
                 });
                 MapDeserializer::new(members).deserialize_any(visitor)
             }
@@ -61,7 +62,7 @@ impl<'a> JsonNode<'a> {
             // Serde quotes a string of the wrong type, which may be a URL with a password.
             message = message.replace(&format!(" {text:?}"), "");
         }
-        let colon = if self.path.is_empty() { "" } else { ": " };
+        let colon = if matches!(self.path, JsonPath::Root) { "" } else { ": " };
         self.notes
             .borrow_mut()
             .failure
@@ -69,7 +70,7 @@ impl<'a> JsonNode<'a> {
     }
 }
 
-impl<'a> IntoDeserializer<'a, Error> for JsonNode<'a> {
+impl<'a> IntoDeserializer<'a, Error> for JsonNode<'a, '_> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -77,7 +78,7 @@ impl<'a> IntoDeserializer<'a, Error> for JsonNode<'a> {
     }
 }
 
-impl<'a> Deserializer<'a> for JsonNode<'a> {
+impl<'a> Deserializer<'a> for JsonNode<'a, '_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -102,7 +103,7 @@ impl<'a> Deserializer<'a> for JsonNode<'a> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        let warnings = super::unknown(self.value, &self.path, fields)
+        let warnings = super::unknown(self.value, &self.path.to_string(), fields)
             .map_err(|error| Error::custom(self.notes.borrow_mut().failure.insert(error)))?;
         self.notes.borrow_mut().warnings.extend(warnings);
         self.visit(visitor, &|name| fields.contains(&name))

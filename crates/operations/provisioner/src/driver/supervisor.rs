@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_files::escape::shell_quote;
 use strongroom_hsm::{
-    DiskReserve, LogDestination, PassphraseSource, SealConfig, child_environment, log_tail,
-    mode_name, passphrase_credential, start_detached,
+    DiskProtection, DiskReserve, LogDestination, PassphraseSource, SealConfig, child_environment,
+    log_tail, mode_name, passphrase_credential, start_detached,
 };
 use strongroom_monitoring::HostReport;
 use strongroom_seal::write_atomically;
@@ -313,8 +313,17 @@ pub fn check_token_opens(host_dir: &HostDir, seal: &SealSetting, hsm: &HsmDescri
         passphrase: PassphraseSource::CredentialOrPrompt,
         server_cluster_id: None,
     };
-    let open = || Ok(strongroom_hsm::check_seal(&config, &host_dir.hsm_dir(hsm))?);
-    try_seal_once(host_dir, seal, open).map(drop)
+    open_seal_once(host_dir, seal, &config, &host_dir.hsm_dir(hsm)).map(drop)
+}
+
+/// Opens the secrets in `dir` as a start would, or a new key if it has none. A PIN that was refused is not tried again.
+pub fn open_seal_once(
+    host_dir: &HostDir,
+    seal: &SealSetting,
+    config: &SealConfig,
+    dir: &Path,
+) -> Result<DiskProtection> {
+    try_seal_once(host_dir, seal, || Ok(strongroom_hsm::check_seal(config, dir)?))
 }
 
 /// Runs `open`, which opens the seal, unless its token has refused the PIN before.
