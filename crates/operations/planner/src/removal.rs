@@ -109,11 +109,13 @@ impl<'a> Planner<'a> {
 
     /// Below level 4, a command in another directory knows nothing of `--force`, and may finish the removal first.
     fn report_kept_key(&self, hsm: &HsmDescription) -> Need<bool> {
-        let has_kept_key = self.state.leader().map(|it| &it.status).is_some_and(|now| {
-            hsm.leaving.as_ref().is_some_and(|it| it.generation == Some(now.generation))
-                && !has_keys(now, hsm)
-                && now.problems_of(ProblemKind::ClusterKeyUnsigned).next().is_none()
-        });
+        let Some(generation) = hsm.leaving.as_ref().and_then(|it| it.generation) else {
+            return Ok(false);
+        };
+        let now = &self.leader()?.status;
+        let has_kept_key = now.generation == generation
+            && !has_keys(now, hsm)
+            && now.problems_of(ProblemKind::ClusterKeyUnsigned).next().is_none();
         if has_kept_key {
             self.report(
                 Step::KEPT_KEY,

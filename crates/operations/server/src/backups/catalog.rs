@@ -140,14 +140,14 @@ impl BackupCatalog {
         };
         let older =
             self.of_kind(new.kind).filter(|it| *it != new && (!is_change || is_superseded(it)));
-        // One that may be damaged must not displace a good one.
-        let older = older.filter(|it| self.unread.get(it) != Some(&UnreadFile::NotReadBack));
         let mut older: Vec<_> = older.cloned().collect();
-        older.truncate((older.len() + 1).saturating_sub(if is_change {
-            CHANGE_BACKUPS_KEPT
-        } else {
-            kept
-        }));
+        let mut missing = if is_change { CHANGE_BACKUPS_KEPT } else { kept }.saturating_sub(1);
+        // One that may be damaged must not displace a good one.
+        while missing > 0
+            && let Some(name) = older.pop()
+        {
+            missing -= usize::from(!self.unread.contains_key(&name));
+        }
         older
     }
 
@@ -281,6 +281,15 @@ mod tests {
         catalog.notes.rolled_back.insert(abandoned.text);
         assert_eq!(catalog.saved_position(), None);
         assert!(catalog.expired(&name(0, 9, Change), 1).is_empty());
+    }
+
+    #[test]
+    fn unread_backup_displaces_none_and_expires_in_its_turn() {
+        let [oldest, good, newest] = [3, 4, 5].map(|index| name(0, index, Manual));
+        let mut catalog = catalog(at(0, 9), [oldest.clone(), good, newest.clone()]);
+        catalog.unread.insert(oldest.clone(), UnreadFile::NotReadBack);
+        catalog.unread.insert(newest, UnreadFile::Listed { bytes_min: 1 });
+        assert_eq!(catalog.expired(&name(0, 9, Manual), 2), [oldest]);
     }
 
     #[test]

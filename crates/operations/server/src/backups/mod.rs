@@ -203,20 +203,27 @@ impl<'a> ClusterBackups<'a> {
         }
         // A file that this server may not read stays: the owner may still restore from it.
         let is_intact = self.stored_digest(name)? == digest;
-        // Other servers would count a damaged one.
-        if is_intact || self.store.remove(name).is_ok() {
-            lock(backups).catalog.unread.remove(name);
-        }
         if !is_intact {
+            self.remove_damaged(name);
             let message = format!(
                 "{} read back differently than it was written: check that storage",
                 stored.location
             );
             return Err(Error::Refusing(RefusalKind::Storage, message));
         }
-        lock(backups).last_stored =
-            Some(VerifiedBackup { name: name.clone(), digest, reread: None });
+        let mut state = lock(backups);
+        state.catalog.unread.remove(name);
+        state.last_stored = Some(VerifiedBackup { name: name.clone(), digest, reread: None });
         Ok(stored)
+    }
+
+    /// Other servers would count it. One that stays does not count here, and expires in its turn.
+    fn remove_damaged(&self, name: &BackupName) {
+        if self.store.remove(name).is_ok() {
+            let catalog = &mut lock(&self.server.backups).catalog;
+            catalog.files.remove(name);
+            catalog.unread.remove(name);
+        }
     }
 
     fn stored_digest(&self, name: &BackupName) -> Result<Vec<u8>> {
@@ -240,20 +247,19 @@ impl<'a> ClusterBackups<'a> {
         let VerifiedBackup { name, digest, .. } = last.clone();
         drop(state);
         // The probe and the listing report a file that can't be read, or is gone.
-        if self.stored_digest(&name).is_ok_and(|it| it != digest) {
-            tracing::error!(
-                "the backup {} has changed since it was stored: check that storage; making another",
-                name.text
-            );
-            let unread = UnreadFile::NotReadBack;
-            lock(&self.server.backups).catalog.unread.insert(name.clone(), unread);
-            self.store_new(name.kind)?;
-            // Only now, because the fault may be in reading.
-            if self.store.remove(&name).is_ok() {
-                self.refresh(None)?;
-                lock(&self.server.backups).catalog.unread.remove(&name);
-            }
+        let Ok(stored) = self.stored_digest(&name) else { return Ok(()) };
+        if stored == digest {
+            lock(&self.server.backups).catalog.unread.remove(&name);
+            return Ok(());
         }
+        tracing::error!(
+            "the backup {} has changed since it was stored: check that storage; making another",
+            name.text
+        );
+        lock(&self.server.backups).catalog.unread.insert(name.clone(), UnreadFile::NotReadBack);
+        self.store_new(name.kind)?;
+        // Only now, because the fault may be in reading.
+        self.remove_damaged(&name);
         Ok(())
     }
 
