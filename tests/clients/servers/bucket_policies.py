@@ -14,7 +14,7 @@ from collections import Counter
 from pathlib import Path
 
 import boto3
-from harness import INIT, KIT, Server, attempt, labels, make_key, problems, refused, status, strongroom, wait_for, wait_for_backup
+from harness import INIT, KIT, Server, assert_restarts_and_restores, attempt, labels, make_key, problems, refused, status, strongroom, wait_for, wait_for_backup
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish  # noqa: E402
@@ -53,6 +53,7 @@ def noticed(fault, words):
 def is_cured():
     wait_for("it works again", lambda: not problems("prod", "backup-failing"), 150)
     wait_for_backup("prod")
+    assert_restarts_and_restores("prod", [server], DESTINATION[1], AWS)
 
 
 def make_key_and_wait(folder, label):
@@ -108,11 +109,10 @@ wait_for_backup("prod")
 with case("server_writes_nothing_between_backups"):
     # The day's test files.
     attempt("doctor", "--dir", "prod")
-    before = requests()
-    time.sleep(120)
-    idle = requests() - before
-    print(f"two idle minutes: {dict(idle)}", flush=True)
-    assert idle["listobjectsv2"] and not idle["putobject"] and not idle["deleteobject"]
+    before, started = requests(), time.monotonic()
+    idle = wait_for("two rounds of listings", lambda: (it := requests() - before)["listobjectsv2"] >= 4 and it, 200)
+    print(f"idle for {time.monotonic() - started:.0f} s: {dict(idle)}", flush=True)
+    assert not idle["putobject"] and not idle["deleteobject"]
 
 with case("each_change_costs_one_upload"):
     folder, before = next(Path("data/site/hsm/changes").iterdir()), requests()

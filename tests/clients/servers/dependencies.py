@@ -4,12 +4,13 @@ import fcntl
 import os
 import re
 import shlex
+import shutil
 import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from harness import (ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, attempt, cli, labels, make_key, pkcs11_session, problems,
-                     refused, refused_as, status, strongroom, wait_for, wait_for_backup)
+from harness import (ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, assert_restarts_and_restores, attempt, cli, labels, make_key,
+                     pkcs11_session, problems, refused, refused_as, status, strongroom, wait_for, wait_for_backup)
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish  # noqa: E402
@@ -65,6 +66,7 @@ with case("printed_cure_seals_the_running_hsm_anew"):
     assert process_ids() == running
     strongroom("upgrade", "--dir", "prod")
     assert not set(process_ids()) & set(running) and labels("prod") == {"payroll"}
+    assert_restarts_and_restores("prod", servers, "backups")
 
 with case("missing_sealed_file_is_noticed_and_written_anew"):
     running = process_ids()
@@ -75,6 +77,25 @@ with case("missing_sealed_file_is_noticed_and_written_anew"):
     strongroom(*printed(message, "strongroom"))
     wait_for("the seal opens", lambda: not problems("prod", "seal-failing"))
     assert process_ids() == running
+    assert_restarts_and_restores("prod", servers, "backups")
+
+with case("upgrade_does_not_undo_a_move_to_another_seal"):
+    Path("other-provider").hardlink_to("provider")
+    reseal = ["server", "reseal", "--now", "--dir", usual.dir, "--listen", usual, "--seal"]
+    strongroom(*reseal, f"command:{os.getcwd()}/other-provider")
+    assert "other-provider" in wait_for("a warning", lambda: problems("prod", "seal-failing"))[0]
+    refused_as("step-failed", "upgrade", "--dir", "prod")
+    strongroom(*reseal, SEAL[1])
+    wait_for("the seal is the server's", lambda: not problems("prod", "seal-failing"))
+
+with case("doctor_notices_an_emptied_destination_at_once"):
+    wait_for_backup("prod")
+    for server in servers:
+        wait_for("it has seen a backup", lambda it=server: status("prod") and '"seen": [' in (it.dir / "backups.json").read_text())
+    Path("backups").rename("unmounted")
+    assert "earlier backups are missing" in attempt("doctor", "--dir", "prod").stdout
+    shutil.copytree("unmounted", "backups", dirs_exist_ok=True)
+    wait_for("they are back", lambda: not problems("prod", "backups-missing"))
 
 with case("cure_for_a_locked_user_keeps_its_programs_running"):
     os.environ["STRONGROOM_CONFIG"] = os.path.abspath("prod/client.json")
@@ -85,6 +106,26 @@ with case("cure_for_a_locked_user_keeps_its_programs_running"):
     assert session.findObjects() and labels("prod") == {"payroll"}
     session.logout()
     del os.environ["STRONGROOM_CONFIG"]
+    assert_restarts_and_restores("prod", servers, "backups")
+
+with case("expiring_credential_is_noticed_and_renewed"):
+    last_year = {"LD_PRELOAD": os.environ["CLOCK_LIBRARY"], "CLOCK_SECONDS": str(-380 * 86400)}
+    aged = Server("--backup-to", "aged-backups", env=last_year)
+    strongroom("init", aged, "--dir", "aged", *INIT, env=last_year)
+    strongroom("credential", "add", "ann", "--role", "viewer", "--out", "ann", "--dir", "aged", *KIT, env=last_year)
+    aged.stop()
+    aged.env = {}
+    aged.start()
+    [message] = wait_for("a warning", lambda: [it for it in problems("aged", "certificate-expiring") if "credential ann" in it])
+    assert "the credential ann is valid until" in attempt("doctor", "--dir", "aged").stdout
+    wait_for("its metric", lambda: 'certificate="credential"' in aged.get("/metrics")[1])
+    aged.assert_alert("CertificateExpiring")
+    strongroom(*["ann" if it == "DIR" else it for it in printed(message, "strongroom")], *KIT)
+    assert not problems("ann", "certificate-expiring")
+    wait_for("the metric is gone", lambda: 'certificate="credential"' not in aged.get("/metrics")[1])
+    make_key("aged", "payroll")
+    assert_restarts_and_restores("aged", [aged], "aged-backups")
+    aged.lose()
 
 with case("status_tells_what_clients_get_without_a_majority"):
     assert status("prod")["clients"] == {"keys-work": True, "changes-work": True, "seconds-left": None}
@@ -100,6 +141,7 @@ with case("status_tells_what_clients_get_without_a_majority"):
         for server in usual, silent:
             server.start()
         assert_healthy("prod", servers)
+    assert_restarts_and_restores("prod", servers, "backups")
 
 with case("backup_that_is_cut_short_no_longer_counts"):
     wait_for_backup("prod")
@@ -108,6 +150,7 @@ with case("backup_that_is_cut_short_no_longer_counts"):
     newest = max(Path("backups/changes").rglob("*.backup"))
     os.truncate(newest, newest.stat().st_size - 100)
     wait_for("another backup", lambda: status("prod") and max(Path("backups/changes").rglob("*.backup")) != newest)
+    assert_restarts_and_restores("prod", servers, "backups")
 
 with case("doctor_has_a_backup_replaced_that_has_changed_in_place"):
     make_key("prod", "overwritten")
@@ -115,6 +158,7 @@ with case("doctor_has_a_backup_replaced_that_has_changed_in_place"):
     newest = max(Path("backups/changes").rglob("*.backup"))
     newest.write_bytes(newest.read_bytes()[:-100] + bytes(100))
     wait_for("another backup", lambda: attempt("doctor", "--dir", "prod") and max(Path("backups/changes").rglob("*.backup")) != newest)
+    assert_restarts_and_restores("prod", servers, "backups")
 
 with case("restore_offers_the_backup_before_a_damaged_one"):
     make_key("prod", "last")

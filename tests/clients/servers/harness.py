@@ -114,6 +114,24 @@ def labels(directory, pin=USER_PIN):
     return {key["attributes"]["label"] for key in cli(directory, pin, "key", "list", "--max-items", "100")["matched_keys"]}
 
 
+def assert_restarts_and_restores(directory, servers, destination, env=None):
+    """In the long form: every key is there after all servers were down at once, and in a copy from the newest backup."""
+    if not IS_FULL:
+        return
+    keys, copy = labels(directory), f"copy-{secrets.token_hex(4)}"
+    for server in servers:
+        server.stop()
+    for server in servers:
+        server.start()
+    assert_healthy(directory, servers)
+    assert keys and labels(directory) == keys
+    wait_for_backup(directory)
+    spare = Server()
+    strongroom("restore", destination, spare, "--copy", "--dir", copy, "--kit", f"{directory}/recovery-kit", *OWNER, "--yes", env=env)
+    assert labels(copy) == keys
+    spare.lose()
+
+
 def pkcs11_session(module, pin):
     library = PyKCS11.PyKCS11Lib()
     library.load(str(module))

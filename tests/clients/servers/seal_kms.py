@@ -10,7 +10,8 @@ import urllib.request
 from pathlib import Path
 
 import boto3
-from harness import INIT, KIT, OWNER, Server, assert_healthy, attempt, labels, make_key, problems, refused, status, strongroom, wait_for, wait_for_backup
+from harness import (INIT, KIT, OWNER, Server, assert_healthy, assert_restarts_and_restores, attempt, labels, make_key, problems, refused, status,
+                     strongroom, wait_for, wait_for_backup)
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish  # noqa: E402
@@ -88,8 +89,9 @@ with case("key_behind_an_alias_is_named_and_its_deletion_is_noticed"):
     old, new = (client.create_key()["KeyMetadata"]["Arn"] for _ in range(2))
     client.create_alias(AliasName="alias/seal", TargetKeyId=old)
     by_alias = f"kms:alias/seal,region=sr-central-1,{provider_seal.split(',', 1)[1]}"
-    alone = Server("--seal", by_alias, "--seal-check-every", "1s")
+    alone = Server("--seal", by_alias, "--seal-check-every", "1s", "--backup-to", "alone-backups")
     strongroom("init", alone, "--dir", "alone", *INIT)
+    make_key("alone", "payroll")
     client.update_alias(AliasName="alias/seal", TargetKeyId=new)
     client.schedule_key_deletion(KeyId=old)
     wait_for("the probe fails", lambda: problems("alone", "seal-failing"))
@@ -98,6 +100,7 @@ with case("key_behind_an_alias_is_named_and_its_deletion_is_noticed"):
     strongroom("server", "reseal", "--now", "--dir", alone.dir, "--listen", alone, "--seal", by_alias)
     assert status("alone")["hsms"][0]["seal-needs"] == new
     strongroom("upgrade", "--dir", "alone")
+    assert_restarts_and_restores("alone", [alone], "alone-backups")
     alone.lose()
     provider_seal, access_key_id = seal_of_cluster("provider", provider)
 

@@ -12,7 +12,7 @@ import tty
 from pathlib import Path
 
 import sealed_files
-from harness import INIT, OWNER, Server, assert_healthy, labels, make_key, problems, refused, status, strongroom, wait_for
+from harness import INIT, OWNER, Server, assert_healthy, assert_restarts_and_restores, labels, make_key, problems, refused, status, strongroom, wait_for
 import messages
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
@@ -74,7 +74,7 @@ def sealed(server):
 
 def restart(server, seal, *more):
     server.stop()
-    server.options = ["--token-file", "token", "--seal", seal, *more]
+    server.options = ["--token-file", "token", "--backup-to", "backups", "--seal", seal, *more]
     server.start()
 
 
@@ -173,6 +173,7 @@ with case("changed_pcr_and_cleared_tpm_are_noticed_and_cured_without_a_restart")
         first.assert_alert("SealFailing")
         strongroom("server", "reseal", "--now", "--dir", first.dir, "--listen", first, "--seal", f"{tpm.seal},pcrs=7")
         wait_for("it opens", lambda: not problems("prod", "seal-failing"))
+        assert_restarts_and_restores("prod", servers, "backups")
     strongroom(*reseal(first, tpm.seal, "--weaken"))
     restart(first, tpm.seal)
     serves(first, "tpm")

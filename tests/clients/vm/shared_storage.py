@@ -104,6 +104,12 @@ def wait_for_backup():
     eventually("a backup has all changes", lambda: not problems("backup-failing") and (status()["backups"] or {}).get("has-all-changes"))
 
 
+def drill():
+    """The newest backup on the export restores."""
+    wait_for_backup()
+    laptop("strongroom backup drill --dir prod --passphrase-file passphrase")
+
+
 def set_up():
     assert len({it.run("id -u strongroom") for it in servers}) == 3
     failed, output = servers[0].attempt(setup_command(servers[0]))
@@ -133,7 +139,7 @@ def hang_storage():
     make_key("after-the-restarts")
     step("servers restart and make keys while NFS hangs")
     file_server.qemu.send_signal(signal.SIGCONT)
-    wait_for_backup()
+    drill()
     step("backups go on")
 
 
@@ -153,11 +159,13 @@ def break_seals():
     break_seal(servers[0], "tpm2_clear", messages.OTHER_TPM)
     servers[0].reboot()
     wait_until_all_serve()
+    drill()
     step("a cleared TPM: sealed anew while it ran, and back after a reboot")
     servers[1].run(printed("seal", "pcrs=7"))
     break_seal(servers[1], f"tpm2_pcrextend 7:sha256={'1' * 64}", messages.PCR_CHANGED)
     servers[1].run("systemctl restart strongroom-server")
     wait_until_all_serve()
+    drill()
     step("a changed PCR: sealed anew while it ran, and back after a restart")
 
 
@@ -167,6 +175,9 @@ def lose_name():
     noticed(guest, "name-unresolved", NAMES[0], "ServerTaskFailing")
     guest.run("cp hosts /etc/hosts")
     eventually("it resolves", lambda: not problems("name-unresolved"))
+    guest.run("systemctl restart strongroom-server")
+    wait_until_all_serve()
+    drill()
 
 
 def reinstall():

@@ -4,7 +4,9 @@
 use std::path::Path;
 
 pub(crate) use strongroom_tests::servers_python as python;
-use strongroom_tests::{Program, Scratch, conda, moto_server, program, servers_script};
+use strongroom_tests::{
+    Program, Scratch, clock_library, conda, moto_server, program, servers_script,
+};
 
 use crate::released::{RELEASES, released_program};
 
@@ -60,7 +62,8 @@ fn rotation_ends_or_names_each_way_in_of_a_leaver() {
 
 #[test]
 fn broken_dependencies_are_noticed_and_their_cures_work() {
-    run("dependencies");
+    let scratch = Scratch::new("dependencies-clock");
+    run_with("dependencies", |script| script.env("CLOCK_LIBRARY", clock_library(&scratch)));
 }
 
 #[test]

@@ -194,6 +194,7 @@ fn probe(server: &ServerSupervisor, backups: &ClusterBackups<'_>) {
             let _ = thread::Builder::new().spawn_scoped(scope, || lock(probe).run(server, true));
         }
         let _ = thread::Builder::new().spawn_scoped(scope, || {
+            backups.refresh_unless_busy();
             backups
                 .replace_newest_if_damaged()
                 .or_else(|error| server.record(ServerTask::Backup, Err(error)))

@@ -64,6 +64,7 @@ impl SealProbe {
         let is_due = match (&self.failure, server.settings.seal_probe_interval) {
             (Some(failure), _) if failure.file_times != file_times(server) => true,
             (Some(_), Some(interval)) => elapsed >= RETRY_INTERVAL.min(interval),
+            (None, _) if moved_seal(server).is_some() => true,
             (_, interval) => interval.is_some_and(|it| elapsed >= it),
         };
         if is_due {
@@ -87,6 +88,10 @@ impl SealProbe {
             Some(last) if last.is_pin_refused && last.file_times == file_times => Some(last),
             _ if file_times[0].is_none() => {
                 is_ready.then(|| failure("its sealed file is missing".to_owned(), false))
+            }
+            // The next start would fail, or undo the move in silence.
+            _ if moved_seal(server).is_some() => {
+                Some(failure("this server's --seal is not the seal of its HSM".to_owned(), false))
             }
             _ => match open_in_child() {
                 // The operator may be going back to 0.4.0.
@@ -113,6 +118,15 @@ pub(crate) fn check_before_stop(server: &ServerSupervisor) -> Result {
         )
     };
     lock(&server.seal_probe).run(server).map_err(refusal)
+}
+
+/// The seal that `reseal --now` has given the running HSM, if this server's options name another.
+fn moved_seal(server: &ServerSupervisor) -> Option<String> {
+    // An HSM that starts has yet to take the seal of the options.
+    let is_ready = server.sample().is_some_and(|it| it.is_ready());
+    let dir = server.settings.hsm_dir(server.claimed().filter(|_| is_ready)?.claim());
+    let present = strongroom_hsm::present_seal(&dir).ok()??;
+    (!server.settings.seal.spec().matches(&present)).then_some(present.setting)
 }
 
 /// When the sealed file was written, and then each token's PIN.
@@ -172,12 +186,8 @@ fn reason(status: ExitStatus, output: &str) -> String {
 
 fn with_cure(server: &ServerSupervisor, error: &str) -> Error {
     let settings = &server.settings;
-    let present = server
-        .claimed()
-        .and_then(|it| strongroom_hsm::present_seal(&settings.hsm_dir(it.claim())).ok()?);
-    let restart = present.filter(|it| !settings.seal.spec().matches(it)).map(|it| {
-        let moved = format!("If you have just moved it to seal {}", it.setting);
-        format!("{moved}, restart the server with that --seal. Otherwise do")
+    let restart = moved_seal(server).map(|seal| {
+        format!("If you have just moved it to seal {seal}, restart the server with that --seal. Otherwise do")
     });
     let command = match settings.dir == Path::new(SERVICE_DIR) {
         true => "sudo strongroom server reseal".to_owned(),

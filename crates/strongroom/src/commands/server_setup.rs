@@ -33,7 +33,7 @@ pub(crate) enum ServerCommand {
     ///
     /// A running HSM takes it also if its present seal no longer opens. For another seal, the service is restarted.
     Reseal {
-        /// The new seal [default: the present one]
+        /// The new seal [default: the packaged service's present one]
         #[arg(long, value_name = "SEAL")]
         seal: Option<SealSetting>,
         /// Allow a seal that protects less than the present one

@@ -108,15 +108,21 @@ fn open_successor(
     dir: &Path,
     present: &OpenedSeal,
 ) -> Result<OpenedSeal, Error> {
-    let new = open(config, &config.wanted, dir, None)?;
+    let header = present_seal(dir)?;
+    let other = header.as_ref().filter(|it| !config.wanted.matches(it));
+    let new = open(config, &config.wanted, dir, None).map_err(|error| match (error, other) {
+        (Error::Configuration(problem), Some(header)) => Error::Configuration(format!(
+            "{problem}. Its seal is still {}: to keep that one, pass it to --seal",
+            strongroom_files::escape::line(&header.setting)
+        )),
+        (error, _) => error,
+    })?;
     let [was, is] = [present, &new].map(|it| DiskProtection::is_effective(it.protection.name()));
     // Released versions change from a passphrase to any token without a request.
     let is_weaker = was
         && !is
         && (present.protection.kind, config.wanted.kind) != (SealKind::Passphrase, SealKind::Token);
-    present_seal(dir)?
-        .iter()
-        .try_for_each(|header| config.check_weakening(dir, header, is_weaker))?;
+    header.iter().try_for_each(|header| config.check_weakening(dir, header, is_weaker))?;
     Ok(new)
 }
 
