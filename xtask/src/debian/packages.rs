@@ -77,6 +77,7 @@ pub(super) const SYSTEM: &[Package] = &[
 /// Extra packages for `--system --full`.
 pub(super) const LONG_FORMS: &[Package] = &[
     ("netavark", "a network of Podman's for Compose"),
+    ("iptables", "that network's rules"),
     ("aardvark-dns", "the names on it"),
     ("debootstrap", "a clean Debian to install the package in"),
     ("mmdebstrap", "one for a virtual machine"),
