@@ -110,7 +110,7 @@ with case("server_writes_nothing_between_backups"):
     # The day's test files.
     attempt("doctor", "--dir", "prod")
     before, started = requests(), time.monotonic()
-    idle = wait_for("two rounds of listings", lambda: (it := requests() - before)["listobjectsv2"] >= 4 and it, 200)
+    idle = wait_for("a round of listings", lambda: (it := requests() - before)["listobjectsv2"] >= 4 and it, 200)
     print(f"idle for {time.monotonic() - started:.0f} s: {dict(idle)}", flush=True)
     assert not idle["putobject"] and not idle["deleteobject"]
 

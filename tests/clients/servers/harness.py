@@ -119,17 +119,18 @@ def assert_restarts_and_restores(directory, servers, destination, env=None):
     if not IS_FULL:
         return
     keys, copy = labels(directory), f"copy-{secrets.token_hex(4)}"
+    wait_for_backup(directory)
+    spare = Server()
+    strongroom("restore", destination, spare, "--copy", "--dir", copy, "--kit", f"{directory}/recovery-kit", *OWNER, "--yes", env=env)
+    assert labels(copy) == keys
+    spare.lose()
+    # Last, because a start makes a new backup.
     for server in servers:
         server.stop()
     for server in servers:
         server.start()
     assert_healthy(directory, servers)
     assert keys and labels(directory) == keys
-    wait_for_backup(directory)
-    spare = Server()
-    strongroom("restore", destination, spare, "--copy", "--dir", copy, "--kit", f"{directory}/recovery-kit", *OWNER, "--yes", env=env)
-    assert labels(copy) == keys
-    spare.lose()
 
 
 def pkcs11_session(module, pin):

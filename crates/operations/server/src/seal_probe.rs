@@ -34,6 +34,8 @@ const OUTPUT_BYTES_MAX: u64 = 16 * 1024;
 /// When this server last tried its seal.
 pub(crate) struct SealProbe {
     last_run: Instant,
+    /// When the sealed file and the PINs' files had been written by then.
+    file_times: Option<Vec<Option<SystemTime>>>,
     failure: Option<SealFailure>,
 }
 
@@ -41,14 +43,12 @@ struct SealFailure {
     message: String,
     /// Another try with the same PIN would count towards the token's lock-out.
     is_pin_refused: bool,
-    /// When the sealed file and the PINs' files were written.
-    file_times: Vec<Option<SystemTime>>,
 }
 
 impl SealProbe {
     /// The start of the HSM is the first try.
     pub(crate) fn new() -> Self {
-        Self { last_run: Instant::now(), failure: None }
+        Self { last_run: Instant::now(), file_times: None, failure: None }
     }
 
     pub(crate) fn has_failed(&self) -> bool {
@@ -61,8 +61,12 @@ impl SealProbe {
 
     pub(crate) fn run_if_due(&mut self, server: &ServerSupervisor) {
         let elapsed = self.last_run.elapsed();
+        if self.file_times.is_none() && server.sample().is_some_and(|it| it.is_ready()) {
+            self.file_times = Some(file_times(server));
+        }
+        let has_new_files = self.file_times.as_ref().is_some_and(|it| *it != file_times(server));
         let is_due = match (&self.failure, server.settings.seal_probe_interval) {
-            (Some(failure), _) if failure.file_times != file_times(server) => true,
+            (Some(_), _) | (_, Some(_)) if has_new_files => true,
             (Some(_), Some(interval)) => elapsed >= RETRY_INTERVAL.min(interval),
             (None, _) if moved_seal(server).is_some() => true,
             (_, interval) => interval.is_some_and(|it| elapsed >= it),
@@ -78,24 +82,21 @@ impl SealProbe {
         // The sample comes first: an HSM writes its sealed file before it is ready.
         let is_ready = server.sample().is_some_and(|it| it.is_ready());
         let (is_running, file_times) = (lock(&server.hsm_process).is_running(), file_times(server));
-        let failure = |message, is_pin_refused| SealFailure {
-            message,
-            is_pin_refused,
-            file_times: file_times.clone(),
-        };
+        let failure = |message, is_pin_refused| SealFailure { message, is_pin_refused };
+        let is_unchanged = self.file_times.as_ref() == Some(&file_times);
         self.failure = match self.failure.take() {
             _ if !is_running => None,
-            Some(last) if last.is_pin_refused && last.file_times == file_times => Some(last),
+            Some(last) if last.is_pin_refused && is_unchanged => Some(last),
             _ if file_times[0].is_none() => {
                 is_ready.then(|| failure("its sealed file is missing".to_owned(), false))
             }
-            // The next start would fail, or undo the move in silence.
-            _ if moved_seal(server).is_some() => {
-                Some(failure("this server's --seal is not the seal of its HSM".to_owned(), false))
-            }
             _ => match open_in_child() {
                 // The operator may be going back to 0.4.0.
-                Ok((status, output)) if status.success() || lacks_seal_check(&output) => None,
+                Ok((status, output)) if status.success() || lacks_seal_check(&output) => {
+                    // The next start would undo the move in silence.
+                    let mismatch = "this server's --seal is not the seal of its HSM";
+                    moved_seal(server).map(|_| failure(mismatch.to_owned(), false))
+                }
                 Ok((status, output)) => Some(failure(
                     reason(status, &output),
                     status.code() == Some(EXIT_SECRET_REFUSED.into()),
@@ -103,7 +104,7 @@ impl SealProbe {
                 Err(error) => Some(failure(error.to_string(), false)),
             },
         };
-        self.last_run = Instant::now();
+        (self.last_run, self.file_times) = (Instant::now(), Some(file_times));
         let error = self.failure.as_ref().map(|it| with_cure(server, &it.message));
         server.record(ServerTask::Seal, error.map_or(Ok(()), Err))
     }
@@ -123,8 +124,8 @@ pub(crate) fn check_before_stop(server: &ServerSupervisor) -> Result {
 /// The seal that `reseal --now` has given the running HSM, if this server's options name another.
 fn moved_seal(server: &ServerSupervisor) -> Option<String> {
     // An HSM that starts has yet to take the seal of the options.
-    let is_ready = server.sample().is_some_and(|it| it.is_ready());
-    let dir = server.settings.hsm_dir(server.claimed().filter(|_| is_ready)?.claim());
+    server.sample()?;
+    let dir = server.settings.hsm_dir(server.claimed()?.claim());
     let present = strongroom_hsm::present_seal(&dir).ok()??;
     (!server.settings.seal.spec().matches(&present)).then_some(present.setting)
 }
@@ -187,7 +188,7 @@ fn reason(status: ExitStatus, output: &str) -> String {
 fn with_cure(server: &ServerSupervisor, error: &str) -> Error {
     let settings = &server.settings;
     let restart = moved_seal(server).map(|seal| {
-        format!("If you have just moved it to seal {seal}, restart the server with that --seal. Otherwise do")
+        format!("If you have just moved it to seal {seal}, run `server --check` with that --seal, and if it passes, restart the server with it. Otherwise do")
     });
     let command = match settings.dir == Path::new(SERVICE_DIR) {
         true => "sudo strongroom server reseal".to_owned(),
