@@ -2,6 +2,7 @@
 
 use cryptoki_sys::*;
 use strongroom_vault::attributes::{self, Attribute, CreationMethod};
+use strongroom_vault::lifecycle::{LifecycleCommand, NewOwner};
 use strongroom_vault::{
     Actor, ClientId, Command, Endorsement, Entry, Handle, JoinPolicy, LogIndex, LoginId, Member,
     NewObject, NodeId, ObjectId, ObjectMetadata, Outcome, PasswordVerifier, Personality, Role,
@@ -68,6 +69,7 @@ fn cloudhsm() -> History {
     let delete = Command::DeleteUser { name: "bob".to_owned(), role: Role::CryptoUser };
     history.must(admin, delete);
     history.members(admin);
+    history.deletions(admin, alice);
     history.close(alice);
     history
 }
@@ -185,6 +187,45 @@ impl History {
         let (user, epoch) = self.user("alice");
         self.must(Actor::System, Command::MergeFailures { failures: vec![(user, epoch, 1)] });
         self.must(Actor::System, Command::Recovered { fence: 1, members: vec![NodeId(4)] });
+    }
+
+    /// Leaves a deleted key and a deleted user.
+    fn deletions(&mut self, admin: Actor, owner: Actor) {
+        let level = strongroom_vault::LEVEL;
+        for Member { node, address, address_v6, port_offset, zone, name, .. } in
+            Vec::from_iter(self.state.members().cloned())
+        {
+            self.must(
+                Actor::System,
+                Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name },
+            );
+        }
+        self.must(Actor::System, Command::RaiseLevel { level });
+        self.must(admin, LifecycleCommand::SetDeletionPolicy { keep_seconds: 60 }.into());
+        let (name, role) = (|| "carol".to_owned(), Role::CryptoUser);
+        self.must(
+            admin,
+            Command::CreateUser { name: name(), role, verifier: verifier(), factor: None },
+        );
+        let (handle, keys) = (Handle::FIRST, || vec![Handle::FIRST]);
+        self.must(owner, Command::DestroyObject { handle });
+        self.must(
+            owner,
+            LifecycleCommand::Undelete { keys: keys(), allow_duplicates: false }.into(),
+        );
+        let to = |name| NewOwner { name, approvals: Vec::new(), allow_duplicates: false };
+        self.must(owner, LifecycleCommand::Transfer { keys: keys(), to: to(name()) }.into());
+        self.must(
+            admin,
+            LifecycleCommand::TransferAndDeleteUser {
+                name: name(),
+                role,
+                to: to("alice".to_owned()),
+            }
+            .into(),
+        );
+        self.must(owner, Command::DestroyObject { handle });
+        self.must(Actor::System, LifecycleCommand::Expire.into());
     }
 
     /// Makes two objects, changes one, destroys the other.

@@ -169,6 +169,28 @@ fn work() -> Vec<Operation> {
         Operation::InsertMasked(InsertMasked { masked: vec![1; 64] }),
         Operation::SetSecurityDomain(SetSecurityDomain { holders: vec![vec![1]; 2], threshold: 2 }),
         Operation::SecurityDomain(SecurityDomain {}),
+        Operation::SetDeletionPolicy(SetDeletionPolicy { keep_seconds: 60 }),
+        Operation::ListDeletedKeys(ListDeletedKeys::default()),
+        Operation::UndeleteKeys(UndeleteKeys { ids: vec![AES], allow_duplicates: false }),
+        Operation::PurgeKeys(PurgeKeys { ids: vec![AES] }),
+        Operation::ListDeletedUsers(ListDeletedUsers::default()),
+        Operation::UndeleteUser(UndeleteUser {
+            user: "bob".into(),
+            role: Role::CryptoUser.into(),
+            new_name: "robert".into(),
+            password: PASSWORD.into(),
+        }),
+        Operation::TransferKey(TransferKey {
+            handle: 1,
+            new_owner: "bob".into(),
+            allow_duplicates: false,
+        }),
+        Operation::TransferAndDeleteUser(TransferAndDeleteUser {
+            user: "carol".into(),
+            role: Role::CryptoUser.into(),
+            new_owner: "bob".into(),
+            allow_duplicates: true,
+        }),
         Operation::ReadRecords(ReadRecords {
             prefix: "key/".into(),
             max: 2,

@@ -43,6 +43,7 @@ mod tests;
 mod times;
 mod tokenizer;
 
+pub use commands::rescue::AdminLogin;
 pub use configure::ControlPlane;
 pub use program::{EnvironmentLogin, environment_login};
 pub use times::{period as parse_period, time as parse_time};

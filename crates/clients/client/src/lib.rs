@@ -48,6 +48,8 @@ pub use client::{
 pub use client::{Pipeline, PipelineReply};
 pub use config::{Config, named_keys};
 pub use error::{Error, TrustFailure, UnexpectedReply};
-pub use operations::{Call, FromOutcome, NewKey, Search, WrappedKey, read_audit_records};
+pub use operations::{
+    Call, FromOutcome, NewKey, Search, WrappedKey, read_audit_records, read_deleted_keys,
+};
 pub use state::watermarks::{IndexWatermarks, RequestIndices};
 pub use transport::greet::{greet, identify, identify_cluster};

@@ -121,6 +121,15 @@ fn of_change(change: &ChangeRecord) -> Value {
     put("keys", !change.handles.is_empty(), json!(handles.collect::<Vec<_>>()));
     let destroyed = change.destroyed.iter().map(|handle| format!("{handle:#018x}"));
     put("destroyed-keys", !change.destroyed.is_empty(), json!(destroyed.collect::<Vec<_>>()));
+    let kept = change.kept.iter().map(|handle| format!("{handle:#018x}"));
+    put("kept-keys", !change.kept.is_empty(), json!(kept.collect::<Vec<_>>()));
+    put("kept_until", change.kept_until_ms > 0, json!(time(change.kept_until_ms)));
+    put("new_owner", !change.new_owner.is_empty(), json!(change.new_owner));
+    put(
+        "keep_deleted_seconds",
+        change.keep_deleted_seconds.is_some(),
+        json!(change.keep_deleted_seconds),
+    );
     put("target_hsms", !change.target_hsms.is_empty(), json!(change.target_hsms));
     put("peer", !change.peer.is_empty(), json!(change.peer));
     put("approvers", !change.approvers.is_empty(), json!(change.approvers));

@@ -73,7 +73,7 @@ pub struct ChangeRecord {
     /// The content of an `inventory` event.
     #[prost(message, optional, boxed, tag = "21")]
     pub inventory: Option<Box<crate::inventory::InventoryPage>>,
-    /// Handles of the keys that ended with a user's record, or by its schedule.
+    /// Handles of the keys that are gone for good: with a user's record, by its schedule, or as deleted keys.
     #[prost(uint64, repeated, tag = "30")]
     pub destroyed: Vec<u64>,
     /// A login, or a failed one, gave the password that a rotation had replaced.
@@ -85,6 +85,18 @@ pub struct ChangeRecord {
     /// For a login without a password, and a change of an issuer or a binding.
     #[prost(message, optional, boxed, tag = "33")]
     pub workload: Option<Box<WorkloadRecord>>,
+    /// Handles of the keys that it has deleted, and that are kept for the waiting period.
+    #[prost(uint64, repeated, tag = "34")]
+    pub kept: Vec<u64>,
+    /// Until when those, or a deleted user, are kept.
+    #[prost(uint64, tag = "35")]
+    pub kept_until_ms: u64,
+    /// For a transfer: the user who gets the keys. For `undelete-user`: its name from now on.
+    #[prost(string, tag = "36")]
+    pub new_owner: String,
+    /// For `set-deletion-policy`: the period.
+    #[prost(uint64, optional, tag = "37")]
+    pub keep_deleted_seconds: Option<u64>,
 }
 
 /// The identity behind a login without a password. It never has the token.

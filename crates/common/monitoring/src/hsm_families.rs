@@ -186,6 +186,12 @@ pub const FAMILIES: &[MetricFamily] = &[
     family("connections", "Open connections of clients.", Status(|it| it.connections)),
     family("session_objects", "Session objects.", Load(|it| it.session_objects as f64)),
     family("token_objects", "Token objects of the cluster.", Status(|it| it.objects)),
+    family("deleted_keys", "Deleted keys that can still come back.", Status(|it| it.deleted_keys)),
+    family(
+        "deleted_keys_displaced_total",
+        "Deleted keys destroyed early, because their owner had too many.",
+        Status(|it| it.displaced_keys),
+    ),
     family("memory_bytes", "Memory of the HSM's process in RAM.", Status(|it| it.memory_bytes)),
     family("cpu_seconds_total", "Processor time.", Load(|it| it.cpu_ms as f64 / 1e3)),
     family("requests_total", "Requests handled.", Load(|it| it.requests as f64)),

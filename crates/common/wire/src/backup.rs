@@ -3,7 +3,9 @@
 //! A backup leaves and comes in parts, in order, on one connection. How the parts read together is in
 //! `docs/spec/backup.md`.
 
-use prost::Message;
+use prost::{Enumeration, Message};
+
+use crate::message::UserRecord;
 
 /// To a member: begin a backup, and give its first part.
 #[derive(Clone, PartialEq, Message)]
@@ -47,6 +49,9 @@ pub struct GiveBackupPart {
     /// With the last part of a restore on a server: the cluster gets new secrets, and a new key for the owner to sign.
     #[prost(message, optional, tag = "4")]
     pub successor: Option<SuccessorOptions>,
+    /// To a server's HSM: looks for keys instead of comparing. Up to version 0.4.0 an HSM ignores this.
+    #[prost(message, optional, tag = "5")]
+    pub search: Option<KeySearch>,
 }
 
 /// How a restored cluster differs from the one whose machines are lost.
@@ -228,6 +233,86 @@ pub struct BackupContents {
     /// The number of changes, of which `differences` may list only some. Version 0.3.0 leaves it out.
     #[prost(uint64, optional, tag = "12")]
     pub difference_count: Option<u64>,
+    /// Answer to [`GiveBackupPart::search`].
+    #[prost(message, optional, tag = "13")]
+    pub found: Option<FoundKeys>,
+}
+
+/// Which keys of a backup to look for.
+#[derive(Clone, PartialEq, Message)]
+pub struct KeySearch {
+    /// Labels; ids, ARNs and aliases of KMS keys; ids and names of KMIP objects.
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    pub labels: Vec<Vec<u8>>,
+    /// Handles, as the backup has them.
+    #[prost(uint64, repeated, tag = "2")]
+    pub handles: Vec<u64>,
+    /// Asks for [`FoundKeys::parcel`] and [`FoundKey::records`] too. Only the owner may.
+    #[prost(bool, tag = "3")]
+    pub is_rescue: bool,
+}
+
+/// The keys of a backup that were looked for.
+#[derive(Clone, PartialEq, Message)]
+pub struct FoundKeys {
+    /// One for each version, KMS key and KMIP object.
+    #[prost(message, repeated, tag = "1")]
+    pub keys: Vec<FoundKey>,
+    /// The missing ones, sealed for [`crate::message::InsertMasked`] by an admin within a day; empty if there are none.
+    #[prost(bytes = "vec", tag = "2")]
+    pub parcel: Vec<u8>,
+    /// The labels and handles that have selected nothing.
+    #[prost(string, repeated, tag = "3")]
+    pub unmatched: Vec<String>,
+}
+
+/// A key of a backup.
+#[derive(Clone, PartialEq, Message)]
+pub struct FoundKey {
+    /// Its handle there; 0 for a record without keys.
+    #[prost(uint64, tag = "1")]
+    pub handle: u64,
+    /// Its label, or else its record's name.
+    #[prost(bytes = "vec", tag = "2")]
+    pub label: Vec<u8>,
+    /// CKA_CLASS.
+    #[prost(uint64, tag = "3")]
+    pub class: u64,
+    /// Its version number; 0 if it was never rotated.
+    #[prost(uint32, tag = "4")]
+    pub version: u32,
+    /// Its owner's name.
+    #[prost(string, tag = "5")]
+    pub owner: String,
+    /// Whether the backup has it as a deleted key.
+    #[prost(bool, tag = "6")]
+    pub was_deleted: bool,
+    /// Whether the cluster has it.
+    #[prost(enumeration = "KeyPresence", tag = "7")]
+    pub presence: i32,
+    /// The handle that it has in the cluster, or would get.
+    #[prost(uint64, tag = "8")]
+    pub present_handle: u64,
+    /// What its return would revive or change, or why it is blocked.
+    #[prost(string, repeated, tag = "9")]
+    pub notes: Vec<String>,
+    /// Its records, the parent first.
+    #[prost(message, repeated, tag = "10")]
+    pub records: Vec<UserRecord>,
+}
+
+/// Whether a cluster has a key of a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
+#[repr(i32)]
+pub enum KeyPresence {
+    /// It lacks the key, which can be rescued.
+    Missing = 0,
+    /// It has the key.
+    Live = 1,
+    /// It keeps it as a deleted key.
+    Deleted = 2,
+    /// It lacks the key, and something prevents a rescue.
+    Blocked = 3,
 }
 
 /// To an HSM that waits for a cluster: the key that shares of a security domain are sealed to for it.

@@ -157,6 +157,8 @@ pub enum ProblemKind {
     CutOff = 60,
     /// A server's name no longer resolves.
     NameUnresolved = 61,
+    /// Nobody has chosen how long a cluster of servers keeps deleted keys, so it keeps none.
+    NoDeletionPolicy = 62,
 }
 
 impl Problem {
@@ -206,6 +208,7 @@ impl ProblemKind {
                 | Self::KmsEmulator
                 | Self::EarlierKit
                 | Self::EarlierAccess
+                | Self::NoDeletionPolicy
         )
     }
 
@@ -276,6 +279,7 @@ impl ProblemKind {
             Self::SealFailing => "seal-failing",
             Self::BackupDeletion => "backup-deletion",
             Self::CutOff => "cut-off",
+            Self::NoDeletionPolicy => "no-deletion-policy",
             Self::NameUnresolved => "name-unresolved",
             Self::EarlierAccess => "earlier-access",
             Self::MemberListOutdated => "member-list-outdated",

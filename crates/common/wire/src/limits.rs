@@ -129,8 +129,8 @@ pub const CUT_OFF_MS: u64 = 1_000;
 pub const IN_DOUBT_MS: u64 = 500;
 /// A leader whose clock is further than this from the members' median stamps nothing, in milliseconds.
 pub const CLOCK_APART_MS_MAX: u64 = 10_000;
-/// Approvals of one request: two keys' at most.
-pub const APPROVALS_MAX: usize = 2;
+/// Approvals of one request. A transfer needs one for each key with a quorum.
+pub const APPROVALS_MAX: usize = 32;
 /// Signatures under one approval.
 pub const APPROVAL_SIGNATURES_MAX: usize = 8;
 /// Quorum tokens of a cluster.

@@ -197,6 +197,12 @@ pub struct StatusReply {
     /// The crypto users of gateways. Versions up to 0.4.0 leave it empty.
     #[prost(message, repeated, tag = "207")]
     pub gateway_users: Vec<GatewayUser>,
+    /// The deleted keys that are kept.
+    #[prost(uint64, tag = "210")]
+    pub deleted_keys: u64,
+    /// The deleted keys that have been destroyed early, because their owner had too many.
+    #[prost(uint64, tag = "211")]
+    pub displaced_keys: u64,
 }
 
 impl StatusReply {

@@ -12,6 +12,7 @@ const SOURCES: &[&str] = &[
     "message/batch.rs",
     "message/cluster.rs",
     "message/connection.rs",
+    "message/lifecycle.rs",
     "message/object.rs",
     "message/operation.rs",
     "message/quorum.rs",

@@ -4,11 +4,7 @@ use strongroom_store::audit::{ActorKind, ChangeRecord, HeadRecord};
 use strongroom_vault::limits::{HSM_ID_CHARS_MAX, USER_NAME_CHARS_MAX};
 use strongroom_vault::{
     Actor, AttributeFlags, Command, Entry, LogIndex, NodeId, Outcome, Refusal, Role, State,
-    StateChange, codec,
 };
-
-const WRITE_RECORDS: &str = "write-records";
-const RUN_SCHEDULE: &str = "run-schedule";
 
 /// Describes an entry before it is applied, while `state` still has the login that it may end.
 pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRecord {
@@ -46,6 +42,7 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
         ..ChangeRecord::default()
     };
     crate::trust_records::complete(&mut record, state, &entry.command);
+    crate::lifecycle_records::complete(&mut record, state, &entry.command);
     record
 }
 
@@ -132,15 +129,7 @@ fn head(command: &Command) -> Option<HeadRecord> {
 }
 
 /// Adds the result.
-pub(crate) fn after(
-    record: &mut ChangeRecord,
-    result: &Result<Outcome, Refusal>,
-    changes: &[StateChange],
-) {
-    if [WRITE_RECORDS, RUN_SCHEDULE].contains(&record.command.as_str()) {
-        record.destroyed =
-            changes.iter().filter_map(codec::destroyed_object).map(|key| key.0).collect();
-    }
+pub(crate) fn after(record: &mut ChangeRecord, result: &Result<Outcome, Refusal>, state: &State) {
     match result {
         Ok(Outcome::Created(handles)) => record.handles = handles.iter().map(|h| h.0).collect(),
         Ok(_) => {}
@@ -149,6 +138,8 @@ pub(crate) fn after(
             record.approvers.clear();
         }
     }
+    let keeps_keys = state.keep_deleted_seconds().is_some_and(|seconds| seconds > 0);
+    crate::lifecycle_records::add_events(record, state.key_events(), keeps_keys);
 }
 
 /// A command's name in the audit log: part of the format, never changed.
@@ -217,8 +208,9 @@ fn name(command: &Command) -> &'static str {
         Command::LeaseUses { .. } => "lease-uses",
         Command::InsertObject { .. } => "insert-masked",
         Command::InsertUser { .. } => "insert-user",
-        Command::WriteRecords { .. } => WRITE_RECORDS,
-        Command::RunSchedule { .. } => RUN_SCHEDULE,
+        Command::WriteRecords { .. } => "write-records",
+        Command::RunSchedule { .. } => "run-schedule",
+        Command::Lifecycle(command) => crate::lifecycle_records::name(command),
         Command::Tick { .. } => "tick",
         Command::ConfirmClock => "confirm-clock",
         Command::AcceptLoss => "accept-loss",
@@ -231,7 +223,7 @@ fn name(command: &Command) -> &'static str {
 
 /// A name as the audit log keeps it. A stranger may give any name, and must not fill the disk with it. A name that was
 /// cut is marked.
-fn cut(name: &str) -> String {
+pub(crate) fn cut(name: &str) -> String {
     name.chars().take(USER_NAME_CHARS_MAX + 1).collect()
 }
 
@@ -274,6 +266,7 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::CloseLogins { .. }
         | Command::SeeLogins { .. }
         | Command::ChangeTrust { .. }
+        | Command::Lifecycle(_)
         | Command::OpenWorkloadLogin { .. }
         | Command::CreateObjects { .. }
         | Command::CreateShared { .. }

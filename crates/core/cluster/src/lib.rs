@@ -33,6 +33,7 @@ mod error;
 pub mod fuzzing;
 mod handler;
 mod keepalive;
+mod lifecycle_records;
 mod log;
 mod log_expiry;
 mod network;

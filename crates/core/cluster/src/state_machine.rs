@@ -107,7 +107,7 @@ impl StateMachine {
                 let mut audit = audit_records::before(&state, index, &entry);
                 let (result, changes) = state.apply(index, entry);
                 check_level(&state, self.shared.level)?;
-                audit_records::after(&mut audit, &result, &changes);
+                audit_records::after(&mut audit, &result, &state);
                 left.bytes += changes.iter().map(bytes).sum::<usize>();
                 self.shared.overlay.apply(index, &changes);
                 left.applied.push(AppliedEntry { index, changes: changes.clone(), audit });

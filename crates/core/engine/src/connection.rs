@@ -329,6 +329,16 @@ impl Connection {
             Operation::PruneAudit(m) => self.prune_audit(&m).map(|()| None),
             Operation::SetAuditPolicy(m) => self.set_audit_policy(m).map(|()| None),
             Operation::ShareKey(m) => self.share_key(&m).map(|()| None),
+            Operation::SetDeletionPolicy(m) => self.once(|this| this.set_deletion_policy(m)),
+            Operation::ListDeletedKeys(m) => self.list_deleted_keys(m).map(Some),
+            Operation::UndeleteKeys(m) => self.once(|this| this.undelete_keys(m)),
+            Operation::PurgeKeys(m) => self.once(|this| this.purge_keys(m)),
+            Operation::ListDeletedUsers(m) => self.list_deleted_users(&m).map(Some),
+            Operation::UndeleteUser(m) => self.once(|this| this.undelete_user(&m)),
+            Operation::TransferKey(m) => self.transfer_key(&m).map(Some),
+            Operation::TransferAndDeleteUser(m) => {
+                self.once(|this| this.transfer_and_delete_user(&m))
+            }
             Operation::AttestKey(m) => self.attest_key(&m).map(Some),
             Operation::KeyInfo(m) => self.key_info(&m).map(Some),
             Operation::SetKeyRules(m) => self.once(|this| this.set_key_rules(m)),

@@ -256,6 +256,11 @@ impl Engine {
                 tracing::warn!("cannot update the cluster's time; will retry: {error}");
             }
             self.release_idle_leases();
+            if let Err(error) = self.expire_deleted() {
+                tracing::warn!(
+                    "cannot destroy deleted keys whose period has ended; will retry: {error}"
+                );
+            }
             if let Err(error) = self.run_schedules() {
                 tracing::warn!("cannot run a scheduled rotation or deletion; will retry: {error}");
             }

@@ -55,6 +55,7 @@ pub use cluster::host::{EngineEnvironment, LocalCounters, LocalFailures, RaftSta
 pub use cluster::security_domain::DomainShare;
 pub use connection::{Channel, Connection};
 pub use engine::{Engine, HsmIdentity};
+pub use keys::records::record_message;
 pub use low_priority::LowPriority;
 pub use masking::backup_check::MaskedObjectChecker;
 pub use masking::secrets::{EngineSecrets, EpochSecrets};

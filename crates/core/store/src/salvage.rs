@@ -133,7 +133,7 @@ impl SalvagedStore {
         for (key, value) in self.state.records() {
             writer.insert_record(&key, &value, old.index)?;
         }
-        for object in self.state.objects_after(Handle(0)) {
+        for object in self.state.stored_objects_after(Handle(0)) {
             let unsteady = || {
                 Error::tampered(
                     "blobs",

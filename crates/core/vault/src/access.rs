@@ -9,6 +9,8 @@ use crate::UserId;
 pub struct KeyPermissions {
     /// Crypto users that may use it: not export, wrap, derive, change, share or delete it.
     pub shared: BTreeSet<UserId>,
+    /// Deleted users that it was shared with. They have no right until they are undeleted.
+    pub deleted_users: BTreeSet<UserId>,
     /// Approvals for wrap, unwrap, share, unshare and attributes; below 2: none.
     pub manage_quorum: u32,
     /// Approvals for a use; below 2: none.

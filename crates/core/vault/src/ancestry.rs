@@ -4,13 +4,15 @@
 //! [`CKA_STRONGROOM_ANCESTORS`], which no template can set. Destroying an ancestor must not set its descendants free: the
 //! vault refuses that while token keys descend from it, and a session key stops working.
 
+use std::collections::BTreeSet;
+
 use cryptoki_sys::{CKO_PRIVATE_KEY, CKR_KEY_FUNCTION_NOT_PERMITTED};
 
 use crate::attributes::bip32::{CKA_STRONGROOM_ANCESTORS, CKK_BIP32};
 use crate::guard::{AttackGuard, is_enforced};
 use crate::quorum::Service;
 use crate::refusal::prohibited;
-use crate::{Handle, Object, ObjectMetadata, Refusal, State};
+use crate::{Handle, Object, ObjectMetadata, Principal, Refusal, State};
 
 /// One entry of the attribute: 8 bytes, little-endian.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +34,16 @@ pub(crate) fn ancestors(meta: &ObjectMetadata) -> impl Iterator<Item = Ancestor>
             was_guarded: entry & WAS_GUARDED_BIT != 0,
         }
     })
+}
+
+/// Replaces the attribute, unless the list is empty.
+pub(crate) fn set_ancestors(meta: &mut ObjectMetadata, list: Vec<Ancestor>) {
+    let entry = |it: &Ancestor| {
+        (it.handle.0 | if it.was_guarded { WAS_GUARDED_BIT } else { 0 }).to_le_bytes()
+    };
+    if !list.is_empty() {
+        meta.more.insert(CKA_STRONGROOM_ANCESTORS, list.iter().flat_map(entry).collect());
+    }
 }
 
 /// The check value of a private key of BIP-32; `None` for other objects.
@@ -78,16 +90,45 @@ impl State {
             .into_iter()
             .chain(on_path)
             .map(|handle| Ancestor { handle, was_guarded: false });
-        let entry = |Ancestor { handle, was_guarded }| {
-            let is_guarded = was_guarded || self.is_guarded(handle);
-            (handle.0 | if is_guarded { WAS_GUARDED_BIT } else { 0 }).to_le_bytes()
-        };
         let all = ancestors(&parent.meta).chain(added).filter(|it| !it.handle.is_session());
-        let list: Vec<u8> = all.flat_map(entry).collect();
-        if !list.is_empty() && is_enforced(AttackGuard::Ancestry) {
-            child.more.insert(CKA_STRONGROOM_ANCESTORS, list);
+        if is_enforced(AttackGuard::Ancestry) {
+            set_ancestors(child, all.collect());
+            self.mark_guarded_ancestors(child);
         }
         Ok(())
+    }
+
+    /// Notes which ancestors have a quorum or a policy now, so that the key never works without them.
+    pub(crate) fn mark_guarded_ancestors(&self, meta: &mut ObjectMetadata) {
+        let marked = |it: Ancestor| Ancestor {
+            was_guarded: it.was_guarded || self.is_guarded(it.handle),
+            ..it
+        };
+        set_ancestors(meta, ancestors(meta).map(marked).collect());
+    }
+
+    /// Whether a token key on the path of a derivation by `who` binds the child.
+    ///
+    /// A transfer can part an account key from its seed, or from any copy of that. So for a user who has taken part in
+    /// one, the keys of all users count.
+    #[must_use]
+    pub fn binds_derivations_of(&self, who: &Principal, key: &Object) -> bool {
+        let is_party = who.user().is_some_and(|user| self.is_transfer_party(user));
+        self.owns(who, key).is_ok() || (is_party && is_enforced(AttackGuard::TransferredWallets))
+    }
+
+    /// The keys that a transfer of these moves: with their versions and their wallet's descendants, as far as those have
+    /// the same owner.
+    #[must_use]
+    pub fn keys_moving_with(&self, keys: &[Handle]) -> BTreeSet<Handle> {
+        let owner = keys.first().and_then(|key| self.object(*key)).map(|key| key.owner);
+        let versions = keys.iter().flat_map(|key| self.other_versions(*key).chain([*key]));
+        let wallet_keys =
+            self.objects.wallet_keys().iter().filter_map(|(_, key)| self.object(*key));
+        let descendants =
+            wallet_keys.filter(|it| ancestors(&it.meta).any(|it| keys.contains(&it.handle)));
+        let all = versions.filter_map(|key| self.object(key)).chain(descendants);
+        all.filter(|it| Some(it.owner) == owner).map(|it| it.handle).collect()
     }
 
     /// The key whose approvals a use or change of `object` needs, if any: itself or an ancestor.

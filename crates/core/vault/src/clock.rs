@@ -51,7 +51,8 @@ impl State {
     /// Whether a scheduled destruction still needs running time.
     #[must_use]
     pub fn needs_running_time(&self) -> bool {
-        self.user_records.last_running_deadline_ms() > self.progress.running_ms
+        self.user_records.last_running_deadline_ms().max(self.deleted.last_running_deadline_ms())
+            > self.progress.running_ms
     }
 
     /// Whether the wall time `wall_ms` would change something: it corrects the state's time, or ends a quorum token.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 
+use crate::lifecycle::LifecycleCommand;
 use crate::quorum::{Approval, Service, SignerChange, SignerKey};
 use crate::rules::{Network, Rules, RulesChange};
 use crate::user_records::RecordTransaction;
@@ -561,6 +562,8 @@ pub enum Command {
         /// The admin's epoch, which the owner signed. It rises, so that a signature works once.
         epoch: u64,
     },
+    /// Undeletes, purges, rescues or transfers keys.
+    Lifecycle(Box<LifecycleCommand>),
 }
 
 impl Command {
@@ -571,6 +574,9 @@ impl Command {
         match self {
             Self::Approved { command, .. } | Self::OwnerSigned { command, .. } => {
                 command.depends_on_lost_entries()
+            }
+            Self::Lifecycle(command) => {
+                !matches!(**command, LifecycleCommand::SetDeletionPolicy { .. })
             }
             command => matches!(
                 command,

@@ -42,6 +42,10 @@ pub enum AttackGuard {
     LoginMaxAge,
     /// A login ends with its binding.
     BindingRemoval,
+    /// A transfer needs the `key-management` quorum of each key that it moves.
+    TransferQuorum,
+    /// A wallet's account key binds its children after a transfer has parted it from the seed.
+    TransferredWallets,
 }
 
 thread_local! {

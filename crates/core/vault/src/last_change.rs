@@ -33,6 +33,7 @@ impl Command {
             Self::Approved { command, .. } | Self::OwnerSigned { command, .. } => {
                 command.needs_backup()
             }
+            Self::Lifecycle(command) => **command != crate::lifecycle::LifecycleCommand::Expire,
             Self::WriteRecords { transaction } => {
                 !transaction.deletes.is_empty()
                     || transaction.puts.iter().any(|put| {

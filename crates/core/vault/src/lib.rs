@@ -18,6 +18,7 @@
 //! - [`level`], [`clock`], [`limits`]: mixed versions, time, and the one table of limits.
 //! - [`codec`]: entries and records as bytes.
 //! - `replicator`, [`wait`]: how an engine gets an entry agreed on, and waits for it.
+//! - [`deletion`], [`rescue`], [`lifecycle`], `object_set`: keys that come back, or change their owner.
 //! - `last_change`, `restore`, `salvage`: when a backup is due, and what survives a restore, or damage to the store.
 
 #![forbid(unsafe_code)]
@@ -31,18 +32,22 @@ mod authorise;
 pub mod clock;
 pub mod codec;
 mod command;
+pub mod deletion;
 #[doc(hidden)]
 pub mod guard;
 mod ids;
 mod last_change;
 pub mod level;
+pub mod lifecycle;
 pub mod limits;
 mod member;
 mod object;
+mod object_set;
 pub mod quorum;
 mod quota;
 mod refusal;
 mod replicator;
+pub mod rescue;
 mod restore;
 pub mod rules;
 mod salvage;
@@ -64,6 +69,7 @@ pub use ids::{ClientId, Handle, LogIndex, LoginId, NodeId, ObjectId, UserId};
 pub use level::LEVEL;
 pub use member::{Departure, Endorsement, Fingerprint, JoinPolicy, JoinRequest, Member};
 pub use object::{AttributeFlags, Object, ObjectMetadata};
+pub use object_set::{CompleteObject, ObjectSet};
 pub use quota::Quota;
 pub use refusal::Refusal;
 pub use replicator::{CommittedEntry, MajorityContact, ReplicationError, Replicator, SharedState};

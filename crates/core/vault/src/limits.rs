@@ -180,6 +180,19 @@ pub const VERSIONS_MAX: u32 = 1000;
 /// Blocks of one key's uses that may still be given back.
 pub const LEASES_MAX: usize = 64;
 
+/// How long deleted keys may be kept, in seconds: 90 days.
+pub const KEEP_DELETED_SECONDS_MAX: u64 = 90 * 24 * 3600;
+/// How long a new cluster of servers keeps them: 7 days.
+pub const KEEP_DELETED_SECONDS_DEFAULT: u64 = 7 * 24 * 3600;
+/// Deleted keys that are kept for one owner.
+pub const DELETED_KEYS_PER_OWNER_MAX: usize = 10_000;
+/// Their records together, without the blobs, in bytes.
+pub const DELETED_BYTES_PER_OWNER_MAX: usize = 32 * 1024 * 1024;
+/// Deleted keys that one entry destroys or brings back.
+pub const EXPIRED_PER_ENTRY_MAX: usize = 4096;
+/// Bindings that a deleted user's record lists.
+pub const LISTED_BINDINGS_MAX: usize = 100;
+
 // Every accepted entry must decode, or it would stop every HSM.
 const _: () =
     assert!(OBJECTS_PER_ENTRY_MAX * (BLOB_BYTES_MAX + RECORD_BYTES_MAX) < ENTRY_BYTES_MAX);

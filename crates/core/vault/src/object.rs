@@ -149,6 +149,8 @@ pub struct Object {
     pub owner: UserId,
     /// Rises with each change of `meta`: caches compare it.
     pub version: u64,
+    /// The wall time of its creation; 0 below level 4, and for a session object.
+    pub created_ms: u64,
     /// Metadata.
     pub meta: ObjectMetadata,
 }

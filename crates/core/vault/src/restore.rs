@@ -20,10 +20,10 @@ pub struct RestoreDifference {
     pub passwords_back: Vec<(String, Role)>,
     /// Users that have come since.
     pub users_lost: Vec<(String, Role)>,
-    /// Objects of the old state that are destroyed by now, with their owner's name.
-    pub keys_back: Vec<(Handle, String)>,
-    /// Objects that have come since, with their owner's name.
-    pub keys_lost: Vec<(Handle, String)>,
+    /// Objects of the old state that are deleted by now, with their owner's name and their label.
+    pub keys_back: Vec<(Handle, String, Vec<u8>)>,
+    /// Objects that have come since, with the same.
+    pub keys_lost: Vec<(Handle, String, Vec<u8>)>,
 }
 
 impl RestoreDifference {
@@ -233,13 +233,17 @@ impl State {
         }
     }
 
-    fn objects_not_in(&self, other: &Self) -> Vec<(Handle, String)> {
+    fn objects_not_in(&self, other: &Self) -> Vec<(Handle, String, Vec<u8>)> {
         let is_there = |object: &Object| {
             other.object(object.handle).is_some_and(|there| there.id == object.id)
         };
         let missing = self.objects.iter().filter(|object| !is_there(object));
         let owner = |object: &Object| self.user(object.owner).map(|user| user.name.clone());
-        missing.map(|object| (object.handle, owner(object).unwrap_or_default())).collect()
+        missing
+            .map(|object| {
+                (object.handle, owner(object).unwrap_or_default(), object.meta.label.clone())
+            })
+            .collect()
     }
 }
 
@@ -308,8 +312,8 @@ mod tests {
         let verifier = verifier("another");
         vault.must(admin, Command::ChangePassword { name: name.clone(), role, verifier });
         let difference = vault.state.if_restored(&old);
-        assert_eq!(difference.keys_back, [(key, name.clone())]);
-        assert_eq!(difference.keys_lost, [(new, name.clone())]);
+        assert_eq!(difference.keys_back, [(key, name.clone(), Vec::new())]);
+        assert_eq!(difference.keys_lost, [(new, name.clone(), Vec::new())]);
         assert_eq!(difference.passwords_back, [(name, role)]);
         assert_eq!(difference.users_lost, [("bob".to_owned(), role)]);
         assert!(difference.users_back.is_empty());

@@ -277,6 +277,10 @@ impl Rules {
         *self == Self::default()
     }
 
+    pub(crate) fn has_policy(&self) -> bool {
+        self.policy != KeyPolicy::default()
+    }
+
     /// The first thing that is outside its limit, in words.
     pub(crate) fn over_limit(&self) -> Option<&'static str> {
         let wrong_tag = |(name, value): (&String, &String)| {
@@ -362,6 +366,17 @@ impl UseLedger {
             rate => rate.uses.saturating_sub(self.period_leased),
         };
         altogether.min(in_period)
+    }
+
+    /// Takes back the unused rest of a block, once.
+    pub(crate) fn take_back(&mut self, lease: LogIndex, unused: u64) {
+        if let Some(UseLease { uses, period_ms }) = self.leases.remove(&lease) {
+            let unused = unused.min(uses);
+            self.leased = self.leased.saturating_sub(unused);
+            if period_ms == self.period_ms {
+                self.period_leased = self.period_leased.saturating_sub(unused);
+            }
+        }
     }
 
     /// Whether the present period has ended.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::codec::RecordKey;
+use crate::deletion::DeletedKey;
 use crate::restore::HANDLES_LEFT_OUT;
 use crate::{Handle, LogIndex, LoginId, NodeId, ObjectId, Role, State, UserId};
 
@@ -13,6 +14,7 @@ use crate::{Handle, LogIndex, LoginId, NodeId, ObjectId, Role, State, UserId};
 const NUMBERS_LEFT_OUT: u32 = 1 << 16;
 /// A client's damaged reply is looked for among this many sequence numbers.
 const SEQUENCES_TRIED: u64 = 1024;
+const DELETED_KEY: &str = "a deleted key, which can no longer come back";
 
 /// Something that a salvaged store lacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,6 +83,12 @@ impl State {
                 lost.objects.insert(object.handle, "its content is damaged");
             }
         }
+        let has_damage =
+            |key: &&DeletedKey| key.set.objects.iter().any(|it| !has_body(it.object.id));
+        for id in Vec::from_iter(self.deleted.iter().filter(has_damage).map(|key| key.id)) {
+            self.deleted.remove(id);
+            lost.others.insert(DELETED_KEY);
+        }
         let losses = self.remove(lost);
         if self.applied() != applied || self.check_consistency().is_err() {
             return Err(SalvageError("the intact records contradict one another"));
@@ -92,7 +100,10 @@ impl State {
         let handle = self.objects.iter().next_back().map_or(Handle::FIRST, |last| last.handle);
         let handle =
             self.user_records.iter().next_back().map_or(handle, |last| last.id.max(handle));
-        let user = self.users().map(|user| user.id.0).max().unwrap_or(0);
+        let handle = self.deleted.highest_handle().map_or(handle, |last| last.max(handle));
+        let users =
+            self.users().map(|user| user.id).chain(self.deleted_users().map(|user| user.id));
+        let user = users.max().unwrap_or_default().0;
         let node = self.members().map(|member| member.node.0).max().unwrap_or(0);
         self.progress.applied = applied;
         self.progress.next_handle = Handle(handle.0.saturating_add(HANDLES_LEFT_OUT));
@@ -123,6 +134,7 @@ impl State {
                 RecordKey::Rules,
                 RecordKey::Ledger,
                 RecordKey::UserRecord,
+                RecordKey::DeletedKey,
             ]
             .map(|key| key(handle))
         };
@@ -132,7 +144,11 @@ impl State {
         });
         single
             .into_iter()
-            .chain((0..self.progress.next_user.0).map(UserId).map(RecordKey::User))
+            .chain(
+                (0..self.progress.next_user.0)
+                    .map(UserId)
+                    .flat_map(|id| [RecordKey::User(id), RecordKey::DeletedUser(id)]),
+            )
             .chain((0..self.progress.next_node.0).map(NodeId).flat_map(of_node))
             .chain((0..self.quorum.record.unwrap_or_default().next_token).map(RecordKey::Token))
             .chain((Handle::FIRST.0..self.progress.next_handle.0).map(Handle).flat_map(of_object))
@@ -175,6 +191,10 @@ impl State {
                 lost.others.insert("the replies kept for retries");
             }
             RecordKey::Progress => _ = lost.others.insert("the counters: new handles skip ahead"),
+            RecordKey::DeletedKey(_) => _ = lost.others.insert(DELETED_KEY),
+            RecordKey::DeletedUser(_) => {
+                _ = lost.others.insert("a deleted user, who can no longer come back")
+            }
             RecordKey::Login(_) => _ = lost.others.insert("an open login"),
             RecordKey::Issuer(id) => {
                 self.trust.bindings.retain(|_, binding| binding.issuer != id);

@@ -67,6 +67,22 @@ pub struct User {
 }
 
 impl User {
+    /// A user at its first epoch.
+    pub(crate) fn new(id: UserId, name: String, role: Role, verifier: PasswordVerifier) -> Self {
+        let (verifier, open_charges) = (Some(verifier), Vec::new());
+        Self {
+            id,
+            name,
+            role,
+            verifier,
+            failures: 0,
+            open_charges,
+            epoch: 1,
+            signer: None,
+            previous: None,
+        }
+    }
+
     /// Whether a login that began at `epoch` goes on.
     #[must_use]
     pub fn keeps_login_of(&self, epoch: u64) -> bool {

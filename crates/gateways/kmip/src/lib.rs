@@ -14,6 +14,7 @@
 mod authority;
 mod batch;
 mod clients;
+mod destroyed;
 mod error;
 mod objects;
 mod operations;
@@ -23,6 +24,7 @@ mod server;
 mod tls;
 
 pub use clients::{ClientCertificate, ClientInfo, KmipOwner, NewClient, read_client_certificate};
+pub use destroyed::{DestroyedObject, ObjectSummary};
 pub use error::Error;
 pub use products::{ClientProduct, ConnectionSettings, PRODUCTS};
 pub use server::{BoundGateway, Config};

@@ -46,7 +46,7 @@ pub use emulator::Seed;
 pub use error::Error;
 pub use role::RoleSummary;
 pub use server::{BoundGateway, Config};
-pub use stored_keys::PolicyFinding;
+pub use stored_keys::{PolicyFinding, describe_rescued_record};
 pub use strongroom_aws::sigv4::SecretAccessKey;
 pub use strongroom_aws::tls::server_tls;
 pub use xks::XKS_PATH;

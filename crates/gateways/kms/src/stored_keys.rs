@@ -2,11 +2,13 @@
 //! disabled keys that the HSMs don't know as such.
 
 use strongroom_wire::health::{Problem, ProblemKind};
+use strongroom_wire::message::UserRecord;
 
 use crate::account::Account;
 use crate::cluster::{Attempt, Cluster, Record, RecordFilter, RecordSource};
 use crate::error::Result;
-use crate::key::{KEYS, KeyValue};
+use crate::grant::{GRANTS, Grant};
+use crate::key::{ALIASES, KEYS, KeyValue};
 use crate::policy::{KnownPrincipals, Policy};
 
 /// The first level of the log at which a record disables its keys.
@@ -114,4 +116,33 @@ fn for_each_key(
             _ => return Ok(()),
         }
     }
+}
+
+/// What the return of a key's record from a backup gives to whom, for people.
+#[must_use]
+pub fn describe_rescued_record(record: &UserRecord) -> Option<String> {
+    let name = &record.name;
+    if name.starts_with(GRANTS) {
+        let grant =
+            Record::<Grant>::decode(record.clone()).ok().map(|it| it.value).unwrap_or_default();
+        return Some(format!(
+            "a grant comes back: {} for {}",
+            grant.listed_operations().join(", "),
+            grant.grantee
+        ));
+    }
+    if name.starts_with(KEYS) {
+        let key = Record::<KeyValue>::decode(record.clone()).ok()?;
+        let state = match key.content.ends_ms {
+            0 if key.value.disabled => "disabled",
+            0 => "enabled",
+            _ => "pending deletion, for at least 30 days again",
+        };
+        let policy = serde_json::from_str::<serde_json::Value>(&key.value.policy);
+        return Some(format!(
+            "it is {state}, and has the policy {}",
+            policy.map_or(key.value.policy, |it| it.to_string())
+        ));
+    }
+    name.starts_with(ALIASES).then(|| format!("{name} comes back"))
 }

@@ -33,7 +33,7 @@ pub fn create(owner_dir: &OwnerDir, warn: impl Fn(Error)) -> Result<Vec<ListedBa
     for server in ServerClient::all(owner_dir, &description) {
         let mut back_up = || {
             let name = server.location().name.clone();
-            let listed = list_of(&server)?;
+            let listed = list_of(&server, own_backups)?;
             if let Some(shared) =
                 made.iter_mut().find(|made| listed.iter().any(|it| it.name == made.backup.name))
             {
@@ -62,10 +62,35 @@ pub fn create(owner_dir: &OwnerDir, warn: impl Fn(Error)) -> Result<Vec<ListedBa
 /// # Errors
 /// If all fail.
 pub fn list(owner_dir: &OwnerDir, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>> {
+    let mut listed = list_by_name(owner_dir, own_backups, warn)?;
+    sort_by_age(&mut listed, calendar::now());
+    Ok(listed)
+}
+
+/// The same with the backups of its predecessors and other branches, by name.
+///
+/// # Errors
+/// If all servers fail.
+pub fn list_all_lineages(owner_dir: &OwnerDir, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>> {
+    list_by_name(owner_dir, ServerRequest::ListAllBackups, warn)
+}
+
+/// Makes the request for the backups before a name, or for the newest.
+type PageRequest = fn(Option<String>) -> ServerRequest;
+
+fn own_backups(before: Option<String>) -> ServerRequest {
+    before.map_or(ServerRequest::ListBackups, ServerRequest::ListBackupsBefore)
+}
+
+fn list_by_name(
+    owner_dir: &OwnerDir,
+    page_request: PageRequest,
+    warn: impl Fn(Error),
+) -> Result<Vec<ListedBackup>> {
     let description = owner_dir.description()?;
     let (mut found, mut failures) = (BTreeMap::new(), Vec::new());
     for server in ServerClient::all(owner_dir, &description) {
-        match list_of(&server) {
+        match list_of(&server, page_request) {
             Ok(backups) => {
                 for backup in backups {
                     let listed = found
@@ -81,9 +106,7 @@ pub fn list(owner_dir: &OwnerDir, warn: impl Fn(Error)) -> Result<Vec<ListedBack
         return Err(Error::Multiple(failures.iter().map(Error::to_string).collect()));
     }
     failures.into_iter().for_each(warn);
-    let mut listed: Vec<_> = found.into_values().collect();
-    sort_by_age(&mut listed, calendar::now());
-    Ok(listed)
+    Ok(found.into_values().collect())
 }
 
 /// Sorts by position. Version 0.3.0's backups have none and go by their dates, but one from the future goes first.
@@ -99,8 +122,8 @@ fn sort_by_age(listed: &mut [ListedBackup], now: u64) {
 }
 
 /// All backups at one server's destination, by name.
-fn list_of(server: &ServerClient<'_>) -> Result<Vec<StoredBackup>> {
-    let (mut listed, mut request) = (Vec::<StoredBackup>::new(), ServerRequest::ListBackups);
+fn list_of(server: &ServerClient<'_>, page_request: PageRequest) -> Result<Vec<StoredBackup>> {
+    let (mut listed, mut request) = (Vec::<StoredBackup>::new(), page_request(None));
     loop {
         let mut connection = server.open()?;
         let page = match connection.call(&request)? {
@@ -110,7 +133,7 @@ fn list_of(server: &ServerClient<'_>) -> Result<Vec<StoredBackup>> {
         };
         let is_older = |first: &&StoredBackup| listed.first().is_none_or(|it| first.name < it.name);
         let first = page.first().filter(is_older).ok_or_else(|| connection.unexpected_reply())?;
-        request = ServerRequest::ListBackupsBefore(first.name.clone());
+        request = page_request(Some(first.name.clone()));
         listed = [page, listed].concat();
     }
 }
@@ -131,18 +154,35 @@ pub fn fetch(
     let (description, option) = (owner_dir.description()?, owner_dir.dir_option());
     let mut servers = ServerClient::all(owner_dir, &description);
     let (backup, connection) = match (found, name) {
-        (Some(ListedBackup { backup, servers: holders }), _) => {
-            let server = servers.find(|server| holders.contains(&server.location().name));
-            request(&server.ok_or_else(|| usage!("the server that has {} has just left", backup.name))?, &backup.name)?
-        }
+        (Some(listed), _) => return fetch_listed(owner_dir, &listed, to).map(|()| listed.backup),
         // A diverged cluster's backups are not listed.
         (None, Some(name)) => servers.find_map(|server| request(&server, name).ok()).ok_or_else(|| {
             usage!("{name} is neither a file nor a backup of the servers: see `strongroom backup list{option}`")
         })?,
         (None, None) => bail!("the servers have no backup yet: run `strongroom backup create{option}`"),
     };
+    download(&backup, connection, to).map(|()| backup)
+}
+
+/// Copies a listed backup into a file.
+///
+/// # Errors
+/// If none of its servers can send it.
+pub fn fetch_listed(owner_dir: &OwnerDir, listed: &ListedBackup, to: &Path) -> Result {
+    let (description, name) = (owner_dir.description()?, &listed.backup.name);
+    let mut result = Err(usage!("the server that has {name} has just left"));
+    for server in ServerClient::all(owner_dir, &description) {
+        if result.is_err() && listed.servers.contains(&server.location().name) {
+            result = request(&server, name)
+                .and_then(|(backup, connection)| download(&backup, connection, to));
+        }
+    }
+    result
+}
+
+fn download(backup: &StoredBackup, connection: ServerConnection, to: &Path) -> Result {
     let partial = to.with_added_extension("partial");
-    let download = || {
+    let copy = || {
         let mut file =
             File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
         if io::copy(&mut connection.into_stream().take(backup.bytes), &mut file)? < backup.bytes {
@@ -151,8 +191,7 @@ pub fn fetch(
         file.sync_all()?;
         std::fs::rename(&partial, to)
     };
-    download().inspect_err(|_| drop(std::fs::remove_file(&partial))).map_err(Error::file(to))?;
-    Ok(backup)
+    copy().inspect_err(|_| drop(std::fs::remove_file(&partial))).map_err(Error::file(to))
 }
 
 /// The backup's bytes follow on the connection.

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `executor`, `observer` | [`run`] carries out a command's steps, and observes the servers in between. Start here. |
 //! | [`init`], [`restore`], [`rotation`], [`upgrade`], [`recovery`] | What one command needs beyond that. |
-//! | [`credentials`], [`backups`] | Commands that are not planned. |
+//! | [`credentials`], [`backups`], [`key_search`] | Commands that are not planned. |
 //! | [`directory`], `client_file` | The laptop's files, which the kit and the servers can rebuild. |
 //! | `claim`, `cluster_key`, [`reclaim`], [`gateways`], `gateway_keys`, `access`, `upgrade_lock`, [`options`] | Single steps. |
 //! | [`OwnerPrompts`], [`kit_files`], [`OwnerSession`] | Secrets and confirmations, and the opened kit. |
@@ -27,6 +27,7 @@ mod executor;
 mod gateway_keys;
 pub mod gateways;
 pub mod init;
+pub mod key_search;
 pub mod kit_files;
 mod observer;
 pub mod options;

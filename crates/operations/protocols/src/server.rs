@@ -96,6 +96,9 @@ pub enum ServerRequest {
     Probe,
     /// Name the servers in the newest backup of each lineage at the destination. The HSM needs no cluster for that.
     ListBackupServers,
+    /// As `ListBackups` and `ListBackupsBefore`, with those of the cluster's predecessors and other branches. Version 0.4.0
+    /// does not know this.
+    ListAllBackups(Option<String>),
     /// Check that a new HSM could be sealed here, no more weakly than the present one. Version 0.3.0 does not know it.
     CheckSeal,
     /// Run a gateway with these credentials.

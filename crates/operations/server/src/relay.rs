@@ -94,6 +94,9 @@ fn requirement(operation: &AdminOperation) -> Option<(CallerRole, Option<String>
             return Some((Owner, None));
         }
         Op::GiveBackupPart(part) if part.restore => return Some((Owner, None)),
+        Op::GiveBackupPart(part) if part.search.as_ref().is_some_and(|it| it.is_rescue) => {
+            (Owner, "prepare-rescue", "")
+        }
         Op::GiveBackupPart(_) => (Operator, "check-backup", ""),
         Op::RemoveHsm(it) => (if it.force { Owner } else { Operator }, "remove-hsm", &*it.hsm_id),
         Op::Leave(it) => (Operator, "leave", &*it.hsm_id),

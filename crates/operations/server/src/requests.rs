@@ -114,6 +114,11 @@ pub(crate) fn handle<'a>(
             older.retain(|stored| stored.name < name);
             return Ok((ServerReply::backup_list(older), follow_up));
         }
+        ServerRequest::ListAllBackups(before) => {
+            let mut all = backups.list_all_lineages()?;
+            all.retain(|stored| before.as_ref().is_none_or(|name| stored.name < *name));
+            return Ok((ServerReply::backup_list(all), follow_up));
+        }
         ServerRequest::FetchBackup(name) => {
             let (stored, file) = backups.fetch(&name)?;
             return Ok((ServerReply::Backups(vec![stored]), FollowUp::SendFile(file)));
@@ -154,6 +159,7 @@ fn requirement(request: &ServerRequest) -> (CallerRole, Option<String>) {
         | ServerRequest::Probe
         | ServerRequest::RefreshBackups
         | ServerRequest::ListBackupServers
+        | ServerRequest::ListAllBackups(_)
         | ServerRequest::ListBackups
         | ServerRequest::ListBackupsBefore(_) => return (Viewer, None),
         // These are for an HSM that does not run, or has no keys.

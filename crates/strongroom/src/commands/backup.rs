@@ -19,6 +19,7 @@ use strongroom_provisioner::{Error, Result, bail, usage};
 use strongroom_region::backups;
 use strongroom_seal::write_atomically;
 
+use super::rescue::{self, FindOptions, RescueOptions};
 use super::{print, progress};
 use crate::commands::arguments::{ClusterOptions, Target};
 
@@ -54,6 +55,10 @@ pub(crate) enum BackupCommand {
     Compare(BackupOptions),
     /// Test a backup: restore it into a temporary cluster, and report its age and the time taken
     Drill(BackupOptions),
+    /// Show which backups have a key
+    Find(FindOptions),
+    /// Bring single keys back from a backup, as they were then
+    Rescue(RescueOptions),
     /// Give a restoring HSM the key holders' shares. Without shares, print the key to seal them to
     Share {
         /// Shares, each sealed to this HSM's key
@@ -70,7 +75,7 @@ pub(crate) struct BackupOptions {
     #[arg(value_name = "BACKUP")]
     backup: Option<String>,
     #[command(flatten)]
-    region: ClusterOptions,
+    pub(super) region: ClusterOptions,
 }
 
 pub(crate) fn run(command: &BackupCommand) -> Result {
@@ -126,13 +131,15 @@ pub(crate) fn run(command: &BackupCommand) -> Result {
                 )
             })
         }
+        BackupCommand::Find(options) => rescue::find(options),
+        BackupCommand::Rescue(options) => rescue::rescue(options),
         BackupCommand::Share { shares, region } => share(region.open()?.dir(), shares),
     }
 }
 
 impl BackupOptions {
     /// Calls `with` for the backup's file. One that servers keep is fetched first.
-    fn with_file(&self, target: &Target, with: impl FnOnce(&Path) -> Result) -> Result {
+    pub(super) fn with_file(&self, target: &Target, with: impl FnOnce(&Path) -> Result) -> Result {
         let named = self.backup.as_deref();
         let is_file = named.is_some_and(|file| Path::new(file).is_file());
         let Some(region) = target.servers().filter(|_| !is_file) else {
@@ -165,7 +172,7 @@ fn with_servers(target: &Target) -> Result<&OwnerDir> {
     Ok(servers)
 }
 
-fn warn(error: Error) {
+pub(super) fn warn(error: Error) {
     eprintln!("strongroom: {}", strongroom_files::escape::lines(&error.to_string()));
 }
 

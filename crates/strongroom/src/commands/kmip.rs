@@ -1,4 +1,4 @@
-//! `strongroom kmip`: a KMIP gateway in this process, or a command on its clients or its CA.
+//! `strongroom kmip`: a KMIP gateway in this process, or a command on its clients, its CA or its destroyed objects.
 
 mod add_client;
 mod rotate_ca;
@@ -9,7 +9,9 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use strongroom_description::GatewayKind;
-use strongroom_kmip::{BoundGateway, ClientInfo, Config, KmipOwner, ServerIdentity};
+use strongroom_kmip::{
+    BoundGateway, ClientInfo, Config, DestroyedObject, KmipOwner, ObjectSummary, ServerIdentity,
+};
 use strongroom_pki::calendar::extended_time;
 use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::{Error, Result, bail};
@@ -58,6 +60,16 @@ pub(crate) enum KmipCommand {
     Client(ClientCommand),
     /// Replace the CA and the gateways' certificates, in two steps. For servers, `kit rotate` does that
     RotateCa(RotateOptions),
+    /// List the destroyed objects that can still be brought back
+    ListDeleted,
+    /// Bring a destroyed object back, with its id, names and former state
+    Undelete {
+        /// Its Unique Identifier
+        id: String,
+        /// Bring it back even if another object of its group has its name now
+        #[arg(long)]
+        allow_duplicates: bool,
+    },
 }
 
 #[derive(Subcommand)]
@@ -80,24 +92,30 @@ pub(crate) fn run(options: &KmipOptions) -> Result {
         dir => Some(dir.as_deref().map_or_else(Region::default, Region::at)),
     };
     let process = GatewayProcess::new(GatewayKind::Kmip, region, &options.kit)?;
-    let command = match &options.command {
-        Some(KmipCommand::Client(command)) => command,
-        Some(KmipCommand::RotateCa(options)) => return rotate_ca::run(options, &process),
-        None => {
-            return process.serve(
-                &options.process,
-                || bind(options, &process),
-                BoundGateway::serve,
-            );
-        }
+    let Some(command) = &options.command else {
+        return process.serve(&options.process, || bind(options, &process), BoundGateway::serve);
     };
-    let owner = process.log_in(KmipOwner::open)?;
+    let owner = || process.log_in(KmipOwner::open);
     let shown = match command {
-        ClientCommand::Add(options) => return add_client::run(&owner, options, &process),
-        ClientCommand::List => {
-            owner.clients().map_err(Error::other)?.iter().map(describe).collect()
+        KmipCommand::RotateCa(options) => return rotate_ca::run(options, &process),
+        KmipCommand::Client(ClientCommand::Add(options)) => {
+            return add_client::run(&owner()?, options, &process);
         }
-        ClientCommand::Remove { name } => describe(&owner.remove(name).map_err(Error::other)?),
+        KmipCommand::Client(ClientCommand::List) => {
+            owner()?.clients().map_err(Error::other)?.iter().map(describe).collect()
+        }
+        KmipCommand::Client(ClientCommand::Remove { name }) => {
+            describe(&owner()?.remove(name).map_err(Error::other)?)
+        }
+        KmipCommand::ListDeleted => owner()?
+            .destroyed_objects()
+            .map_err(Error::other)?
+            .iter()
+            .map(describe_destroyed)
+            .collect(),
+        KmipCommand::Undelete { id, allow_duplicates } => {
+            describe_object(&owner()?.undelete(id, *allow_duplicates).map_err(Error::other)?)
+        }
     };
     print(format_args!("{shown:#}"));
     Ok(())
@@ -132,5 +150,16 @@ fn describe(client: &ClientInfo) -> Value {
     if !client.product.is_empty() {
         shown["product"] = json!(client.product);
     }
+    shown
+}
+
+fn describe_object(ObjectSummary { id, group, names, state, .. }: &ObjectSummary) -> Value {
+    json!({ "id": id, "group": group, "names": names, "state": state })
+}
+
+fn describe_destroyed(destroyed: &DestroyedObject) -> Value {
+    let mut shown = describe_object(&destroyed.object);
+    shown["deleted"] = json!(extended_time(destroyed.destroyed_ms / 1000));
+    shown["kept-until"] = json!(extended_time(destroyed.until_ms / 1000));
     shown
 }

@@ -26,6 +26,7 @@ mod prompts;
 mod recover;
 mod renew;
 mod report;
+mod rescue;
 mod salvage;
 mod server;
 mod server_setup;

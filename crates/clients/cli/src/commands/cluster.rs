@@ -59,6 +59,7 @@ pub(super) fn run(
             session.set_security_group(SetSecurityGroup { networks })?;
             Ok(security_group(session.cluster_info()?.security_group.unwrap_or_default()))
         }
+        ClusterCommand::DeletionPolicy(command) => super::lifecycle::policy(session, command),
         ClusterCommand::RecoveryKeys(command) => recovery_keys(session, command),
         ClusterCommand::SecurityDomain(command) => super::security_domain::run(session, command),
         ClusterCommand::Certificate(command) => certificate(session, command),

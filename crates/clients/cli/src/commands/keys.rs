@@ -11,7 +11,7 @@ use strongroom_wire::message::{
     DestroyObject, FindObjects, KeyInfo, SetAttributes, ShareKey, Template,
 };
 
-use super::{Session, attest, generate, import, rules, wallets, wrapping};
+use super::{Session, attest, generate, import, lifecycle, rules, wallets, wrapping};
 use crate::attributes::{self, ulong};
 use crate::error::{Error, Result, bail, unless_deleted, usage};
 use crate::filter::{FilterCriterion, KeyFilter};
@@ -27,6 +27,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> 
         KeyCommand::Delete { filter } => {
             let handle = session.find_one(filter)?;
             session.destroy_object(DestroyObject { handle })?;
+            lifecycle::tell_period(session, handle);
             Ok(json!({ "message": "Key deleted successfully" }))
         }
         KeyCommand::GenerateFile {
@@ -53,6 +54,10 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> 
             session.set_attributes(SetAttributes { handle, template })?;
             Ok(json!({ "message": "Attribute set successfully" }))
         }
+        KeyCommand::ListDeleted(args) => lifecycle::list(session, args),
+        KeyCommand::Undelete(args) => lifecycle::undelete(session, args),
+        KeyCommand::Purge(args) => lifecycle::purge(session, args),
+        KeyCommand::Transfer(args) => lifecycle::transfer(session, args),
         KeyCommand::Share(args) => share(session, args, true),
         KeyCommand::Unshare(args) => share(session, args, false),
         KeyCommand::Attest(args) => attest::run(session, args),
@@ -102,16 +107,18 @@ fn list(
             None => total -= 1,
         }
     }
-    let mut data = json!({
-        "matched_keys": matched,
-        "total_key_count": total,
-        "returned_key_count": matched.len()
-    });
-    let next = start.saturating_add(matched.len());
+    Ok(page(matched, (start, max_items), total))
+}
+
+/// The keys of a list from `start` on.
+pub(super) fn page(matched: Vec<Value>, (start, max_items): (usize, usize), total: usize) -> Value {
+    let count = matched.len();
+    let mut data = json!({ "matched_keys": Value::Array(matched), "total_key_count": total, "returned_key_count": count });
+    let next = start.saturating_add(count);
     if max_items > 0 && next < total {
         data["next_token"] = json!(next.to_string());
     }
-    Ok(data)
+    data
 }
 
 /// Writes a file into a folder for each key, which gives it its label as its name.

@@ -4,6 +4,7 @@
 //! - `cluster`, `mtls`, `security_domain`: `cluster …`.
 //! - `users`, `workloads`, `quorum`, `tokens`: `user …`, `quorum …`, and their token files.
 //! - `keys`, `generate`, `import`, `wrapping`, `rules`, `attest`, `replicate`, `wallets`: `key …`.
+//! - `lifecycle`: deleted keys and users, and transfers. `rescue`: an admin's part of `strongroom backup rescue`.
 //! - `crypto`: `crypto …`. `files`: the input files of all commands.
 
 mod attest;
@@ -13,9 +14,11 @@ pub(crate) mod files;
 mod generate;
 pub(crate) mod import;
 mod keys;
+mod lifecycle;
 mod mtls;
 mod quorum;
 pub(crate) mod replicate;
+pub(crate) mod rescue;
 pub(crate) mod rules;
 mod security_domain;
 mod tokens;

@@ -159,7 +159,7 @@ fn asked_path(prompt: &mut dyn PasswordPrompt, question: &str, default: &Path) -
 
 impl Session {
     /// A new token's approval data.
-    fn token(&mut self, service: QuorumService, key: Option<u64>) -> Result<Vec<u8>> {
+    pub(super) fn token(&mut self, service: QuorumService, key: Option<u64>) -> Result<Vec<u8>> {
         let generate =
             GenerateQuorumToken { service: service.into(), handle: key.unwrap_or_default() };
         Ok(self.generate_quorum_token(generate)?.approval_data)

@@ -28,9 +28,13 @@ pub(crate) fn run(
         }
     }
     let (clusters, what) = match command {
-        Command::Key(KeyCommand::Replicate { filter, clusters }) => (
+        Command::Key(KeyCommand::Replicate { filter, all_versions, clusters }) => (
             clusters,
-            ExtractMasked { handle: source.find_one(filter)?, ..ExtractMasked::default() },
+            ExtractMasked {
+                handle: source.find_one(filter)?,
+                all_versions: *all_versions,
+                ..ExtractMasked::default()
+            },
         ),
         Command::User(UserCommand::Replicate { user, clusters }) => (
             clusters,
@@ -46,16 +50,26 @@ pub(crate) fn run(
     let read = |path: Option<&Path>| path.map(tokens::read_approval).transpose();
     let source_approval = read(clusters.approval.as_deref())?;
     let destination_approval = read(clusters.destination_approval.as_deref())?;
-    let name = what.user.clone();
+    let (name, all_versions) = (what.user.clone(), what.all_versions);
     let keys = destination.masking_keys()?;
     let MaskingKeysReply { fingerprints, cluster_id } = keys;
     let extract = ExtractMasked { cluster_id, fingerprints, ..what };
     let masked = with_approval(source, source_approval, |it| it.extract_masked(extract))?;
+    if all_versions && !masked.has_all_versions {
+        bail!("--all-versions needs version 0.5.0 in the source cluster: upgrade it first");
+    }
     let insert = InsertMasked { masked: masked.masked };
     match with_approval(destination, destination_approval, |it| it.insert_masked(insert))? {
-        Some(handle) => Ok(json!({
-            "key": destination.show(handle)?, "message": "Successfully replicated key"
-        })),
+        Some(handle) => {
+            let mut data = json!({ "key": destination.show(handle)?, "message": "Successfully replicated key" });
+            if !masked.versions_left_out.is_empty() {
+                eprintln!(
+                    "warning: the key has other versions, whose data this one can't open: add --all-versions"
+                );
+                data["versions-left-out"] = json!(masked.versions_left_out);
+            }
+            Ok(data)
+        }
         None => Ok(json!({
             "user": users::find(destination, &name)?, "message": "Successfully replicated user"
         })),

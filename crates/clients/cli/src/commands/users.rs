@@ -4,9 +4,10 @@ use serde_json::{Map, Value, json};
 use strongroom_client::Call as _;
 use strongroom_wire::message::{
     ChangePassword, CreateUser, DeleteUser, DisablePassword, Role, RotatePassword,
+    TransferAndDeleteUser,
 };
 
-use super::{PasswordPrompt, Session, asked, quorum, workloads};
+use super::{PasswordPrompt, Session, asked, lifecycle, quorum, workloads};
 use crate::error::{Result, usage};
 use crate::grammar::{ChangeMfaCommand, ChangeQuorumCommand, Credentials, UserArg, UserCommand};
 use crate::times;
@@ -45,6 +46,17 @@ pub(super) fn run(
                 old_password: None,
                 deregister_mfa: *deregister_mfa,
                 deregister_quorum: *deregister_quorum,
+            })?;
+            Ok(shown(user))
+        }
+        UserCommand::ListDeleted => lifecycle::list_users(session),
+        UserCommand::Undelete(args) => lifecycle::undelete_user(session, args, prompt),
+        UserCommand::Delete { user, keys_to: Some(new_owner), allow_duplicates, .. } => {
+            session.transfer_and_delete_user(TransferAndDeleteUser {
+                user: user.username.clone(),
+                role: user.role.wire().into(),
+                new_owner: new_owner.clone(),
+                allow_duplicates: *allow_duplicates,
             })?;
             Ok(shown(user))
         }

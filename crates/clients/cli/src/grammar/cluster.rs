@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{ApprovalArg, PasswordArg, SecurityDomainCommand};
+use super::{ApprovalArg, DeletionPolicyCommand, PasswordArg, SecurityDomainCommand};
 use crate::attributes;
 
 /// `cluster …`
@@ -29,6 +29,9 @@ pub(crate) enum ClusterCommand {
     /// How long an HSM that is cut off from the majority keeps using keys.
     #[command(subcommand)]
     CutOffPolicy(CutOffPolicyCommand),
+    /// How long deleted keys and users can be brought back.
+    #[command(subcommand)]
+    DeletionPolicy(DeletionPolicyCommand),
     /// The networks that may reach the HSMs.
     #[command(subcommand)]
     SecurityGroup(SecurityGroupCommand),
@@ -55,6 +58,7 @@ impl ClusterCommand {
                 | Self::Join(JoinCommand::Approve { .. })
                 | Self::AuditPolicy(_)
                 | Self::CutOffPolicy(CutOffPolicyCommand::Set { .. })
+                | Self::DeletionPolicy(DeletionPolicyCommand::Set { .. })
                 | Self::SecurityGroup(SecurityGroupCommand::Set { .. })
                 | Self::RecoveryKeys(RecoveryKeysCommand::Set { .. })
                 | Self::SecurityDomain(_)
@@ -77,6 +81,7 @@ impl ClusterCommand {
             | Self::JoinPolicy(JoinPolicyCommand::Set(JoinPolicyArgs { approval, .. }))
             | Self::AuditPolicy(AuditPolicyCommand::Set { approval, .. })
             | Self::CutOffPolicy(CutOffPolicyCommand::Set { approval, .. })
+            | Self::DeletionPolicy(DeletionPolicyCommand::Set { approval, .. })
             | Self::SecurityGroup(SecurityGroupCommand::Set { approval, .. })
             | Self::RecoveryKeys(RecoveryKeysCommand::Set { approval, .. })
             | Self::SecurityDomain(

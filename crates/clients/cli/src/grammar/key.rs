@@ -8,7 +8,10 @@ use strongroom_wire::message::KeyAccess;
 use super::rules::{AttestArgs, PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
 use super::values::{KeyFileEncoding, PublicKeyTypeClass, curve_parser, ml_dsa_parser};
 use super::wrapping::{UnwrapCommand, WrapCommand};
-use super::{ApprovalArg, BetweenArgs, DeriveCommand, UserArg};
+use super::{
+    ApprovalArg, BetweenArgs, DeletedKeyArgs, DeriveCommand, ListDeletedArgs, TransferArgs,
+    UndeleteArgs, UserArg,
+};
 use crate::attributes::AttributeAssignment;
 use crate::filter::FilterCriterion;
 
@@ -46,6 +49,14 @@ pub(crate) enum KeyCommand {
         #[arg(long, num_args = 1.., required = true)]
         filter: Vec<FilterCriterion>,
     },
+    /// List the deleted keys that can still be brought back: your own, or as an admin all.
+    ListDeleted(ListDeletedArgs),
+    /// Bring one deleted key back, as it was.
+    Undelete(UndeleteArgs),
+    /// Destroy one deleted key now. Only an admin may.
+    Purge(DeletedKeyArgs),
+    /// Give one key another owner, with its versions, its public half and the wallet keys derived from it.
+    Transfer(TransferArgs),
     /// Set an attribute of one key. Only an admin sets trusted.
     SetAttribute {
         /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
@@ -83,6 +94,9 @@ pub(crate) enum KeyCommand {
         /// attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 1.., required = true)]
         filter: Vec<FilterCriterion>,
+        /// Replicate its older versions too.
+        #[arg(long)]
+        all_versions: bool,
         #[command(flatten)]
         clusters: BetweenArgs,
     },
@@ -118,6 +132,9 @@ impl KeyCommand {
             Self::SetAttribute { approval, .. } => [&approval.approval, &None],
             Self::Share(args) | Self::Unshare(args) => [&args.approval.approval, &None],
             Self::Derive(DeriveCommand::Bip32(args)) => [&args.approval.approval, &None],
+            Self::Undelete(UndeleteArgs { key, .. }) | Self::Purge(key) => {
+                [&key.approval.approval, &None]
+            }
             Self::SetPolicy(args) => [&args.approval.approval, &None],
             Self::Tag(args) => [&args.approval.approval, &None],
             Self::Untag(args) => [&args.approval.approval, &None],

@@ -8,6 +8,7 @@
 mod cluster;
 mod crypto;
 mod key;
+mod lifecycle;
 mod quorum;
 mod rules;
 mod security_domain;
@@ -24,6 +25,7 @@ use strongroom_wire::message::KeyAccess;
 pub(crate) use cluster::*;
 pub(crate) use crypto::*;
 pub(crate) use key::*;
+pub(crate) use lifecycle::*;
 pub(crate) use quorum::*;
 pub(crate) use rules::*;
 pub(crate) use security_domain::SecurityDomainCommand;
@@ -132,6 +134,10 @@ impl Command {
     /// The files of approvals that were given.
     pub(crate) fn approvals(&self) -> Vec<&Path> {
         let given: [&Option<PathBuf>; 2] = match self {
+            Self::User(UserCommand::Delete { approvals, .. })
+            | Self::Key(KeyCommand::Transfer(TransferArgs { approvals, .. })) => {
+                return approvals.approval.iter().map(PathBuf::as_path).collect();
+            }
             Self::User(command) => [command.approval(), &None],
             Self::Cluster(command) => [command.approval(), &None],
             Self::Quorum(QuorumCommand::TokenSign(command)) => [command.approval(), &None],
@@ -220,9 +226,19 @@ pub(crate) enum UserCommand {
     Delete {
         #[command(flatten)]
         user: UserArg,
+        /// Give all of its keys to this crypto user, in the same change.
+        #[arg(long, value_name = "USERNAME")]
+        keys_to: Option<String>,
+        /// Do that even if that user has other keys with their labels or ids.
+        #[arg(long, requires = "keys_to")]
+        allow_duplicates: bool,
         #[command(flatten)]
-        approval: ApprovalArg,
+        approvals: ApprovalsArg,
     },
+    /// List the deleted users that can still be brought back.
+    ListDeleted,
+    /// Bring a deleted user back, with its shares and a new password.
+    Undelete(UndeleteUserArgs),
     /// Replicate a user from a source to a destination cluster.
     Replicate {
         #[command(flatten)]
@@ -237,7 +253,7 @@ impl UserCommand {
         match self {
             Self::Create { approval, .. }
             | Self::ChangePassword { approval, .. }
-            | Self::Delete { approval, .. }
+            | Self::Undelete(UndeleteUserArgs { approval, .. })
             | Self::DisablePassword { approval, .. }
             | Self::Issuer(
                 IssuerCommand::Set(IssuerArgs { approval, .. })
@@ -251,6 +267,8 @@ impl UserCommand {
                 &approval.approval
             }
             Self::List
+            | Self::ListDeleted
+            | Self::Delete { .. }
             | Self::Issuer(IssuerCommand::List)
             | Self::Binding(BindingCommand::List)
             | Self::ChangeQuorum(_)

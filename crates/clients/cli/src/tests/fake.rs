@@ -209,7 +209,10 @@ impl State {
                 // A stand-in: only an HSM can make a real one.
                 let masked =
                     format!("{}{} for {}", extract.user, extract.handle, extract.cluster_id);
-                Some(Outcome::Masked(MaskedReply { masked: masked.into() }))
+                Some(Outcome::Masked(MaskedReply {
+                    masked: masked.into(),
+                    ..MaskedReply::default()
+                }))
             }
             Operation::InsertMasked(insert) => {
                 let of_user = insert.masked.starts_with(b"example");

@@ -4,16 +4,19 @@
 //! or test fake. They add no allocation and no lock.
 //!
 //! - `audit`: audit records, joined from their parts.
+//! - `deleted_keys`: their list, from all its pages.
 //! - `reply`: from an [`Outcome`] to the type that a method returns.
 //! - `search`: searches, page by page.
 
 mod audit;
+mod deleted_keys;
 mod reply;
 mod search;
 
 use strongroom_wire::{message::*, wipe::Wiped};
 
 pub use audit::read_audit_records;
+pub use deleted_keys::read_deleted_keys;
 pub use reply::{FromOutcome, NewKey, WrappedKey};
 pub use search::Search;
 
@@ -125,6 +128,10 @@ operations! {
         rotate_key(RotateKey) -> NewKey;
         extract_masked(ExtractMasked) -> MaskedReply;
         insert_masked(InsertMasked) -> Option<u64>;
+        list_deleted_keys(ListDeletedKeys) -> DeletedKeysReply;
+        undelete_keys(UndeleteKeys) -> ();
+        purge_keys(PurgeKeys) -> ();
+        transfer_key(TransferKey) -> FoundReply;
         read_records(ReadRecords) -> RecordsReply;
         write_records(WriteRecords) -> ();
 
@@ -134,6 +141,9 @@ operations! {
         init_pin(InitPin) -> ();
         create_user(CreateUser) -> ();
         delete_user(DeleteUser) -> ();
+        transfer_and_delete_user(TransferAndDeleteUser) -> ();
+        list_deleted_users(ListDeletedUsers) -> DeletedUsersReply;
+        undelete_user(UndeleteUser) -> ();
         change_password(ChangePassword) -> ();
         rotate_password(RotatePassword) -> ();
         disable_password(DisablePassword) -> ();
@@ -155,6 +165,7 @@ operations! {
         approve_join(ApproveJoin) -> ();
         set_join_policy(SetJoinPolicy) -> ();
         set_cut_off_policy(SetCutOffPolicy) -> ();
+        set_deletion_policy(SetDeletionPolicy) -> ();
         set_recovery_keys(SetRecoveryKeys) -> ();
         set_security_group(SetSecurityGroup) -> ();
         set_security_domain(SetSecurityDomain) -> ();

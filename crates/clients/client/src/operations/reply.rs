@@ -71,6 +71,8 @@ replies! {
     AuditStatusReply: AuditStatus(reply) => reply;
     ClusterCsrReply: ClusterCsr(reply) => reply;
     ClusterInfoReply: ClusterInfo(reply) => reply;
+    DeletedKeysReply: DeletedKeys(reply) => reply;
+    DeletedUsersReply: DeletedUsers(reply) => reply;
     EncapsulatedReply: Encapsulated(reply) => reply;
     EncryptedReply: Encrypted(reply) => reply;
     FoundReply: Found(reply) => reply;

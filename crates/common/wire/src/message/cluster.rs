@@ -102,6 +102,9 @@ pub struct ClusterInfoReply {
     /// How long this HSM has been cut off from the majority, in milliseconds; 0 while it is not.
     #[prost(uint64, tag = "170")]
     pub cut_off_ms: u64,
+    /// How long deleted keys are kept.
+    #[prost(uint64, tag = "250")]
+    pub keep_deleted_seconds: u64,
 }
 
 /// One member.

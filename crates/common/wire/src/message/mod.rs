@@ -12,6 +12,7 @@ mod audit;
 mod batch;
 mod cluster;
 mod connection;
+mod lifecycle;
 mod object;
 mod operation;
 mod quorum;
@@ -29,6 +30,7 @@ pub use audit::*;
 pub use batch::*;
 pub use cluster::*;
 pub use connection::*;
+pub use lifecycle::*;
 pub use object::*;
 pub use operation::*;
 pub use quorum::*;
@@ -84,7 +86,7 @@ pub struct Request {
     /// use of a key does not depend on its client's newest change, and need not wait for it while a leader is elected.
     #[prost(uint64, optional, tag = "6")]
     pub needs_index: Option<u64>,
-    /// Quorum approvals, if needed: one for the operation or its key, and one more for a second key.
+    /// Quorum approvals, if needed: one for the operation or its key, and one for each further key.
     #[prost(message, repeated, tag = "7")]
     pub approvals: Vec<Approval>,
     /// Sharing and quorum values for the keys that the operation makes.
@@ -106,7 +108,7 @@ pub struct Request {
     /// The operation.
     #[prost(
         oneof = "Operation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 170, 210, 220, 221, 222, 223, 224, 225, 226, 227, 228, 229, 240"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 170, 210, 220, 221, 222, 223, 224, 225, 226, 227, 228, 229, 240, 250, 251, 252, 253, 254, 255, 256, 257"
     )]
     pub operation: Option<Operation>,
 }
@@ -390,6 +392,30 @@ pub enum Operation {
     /// Signed evidence about a private key.
     #[prost(message, tag = "150")]
     AttestKey(AttestKey),
+    /// How long deleted keys are kept.
+    #[prost(message, tag = "250")]
+    SetDeletionPolicy(SetDeletionPolicy),
+    /// Lists deleted keys.
+    #[prost(message, tag = "251")]
+    ListDeletedKeys(ListDeletedKeys),
+    /// Brings deleted keys back.
+    #[prost(message, tag = "252")]
+    UndeleteKeys(UndeleteKeys),
+    /// Destroys deleted keys now.
+    #[prost(message, tag = "253")]
+    PurgeKeys(PurgeKeys),
+    /// Lists deleted users.
+    #[prost(message, tag = "254")]
+    ListDeletedUsers(ListDeletedUsers),
+    /// Brings a deleted user back.
+    #[prost(message, tag = "255")]
+    UndeleteUser(UndeleteUser),
+    /// Gives a key another owner.
+    #[prost(message, tag = "256")]
+    TransferKey(TransferKey),
+    /// Gives a user's keys away, and deletes the user.
+    #[prost(message, tag = "257")]
+    TransferAndDeleteUser(TransferAndDeleteUser),
 }
 
 /// One reply.
@@ -410,7 +436,7 @@ pub struct Reply {
     /// The answer. Empty if there is nothing to say but the status.
     #[prost(
         oneof = "Outcome",
-        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142, 223, 226, 240"
+        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142, 223, 226, 240, 251, 254"
     )]
     pub outcome: Option<Outcome>,
     /// If `status` is not 0: whether a retry may succeed.
@@ -467,7 +493,7 @@ pub enum Outcome {
     /// Answer to [`GetAttributes`].
     #[prost(message, tag = "26")]
     Attributes(AttributesReply),
-    /// Answer to [`FindObjects`].
+    /// Answer to [`FindObjects`], [`TransferKey`].
     #[prost(message, tag = "28")]
     Found(FoundReply),
     /// Answer to [`Sign`].
@@ -536,6 +562,12 @@ pub enum Outcome {
     /// Answer to [`SaltedEncrypt`].
     #[prost(message, tag = "142")]
     Salted(SaltedReply),
+    /// Answer to [`ListDeletedKeys`].
+    #[prost(message, tag = "251")]
+    DeletedKeys(DeletedKeysReply),
+    /// Answer to [`ListDeletedUsers`].
+    #[prost(message, tag = "254")]
+    DeletedUsers(DeletedUsersReply),
 }
 
 /// Whether a request that was refused may be sent again.

@@ -37,6 +37,9 @@ pub struct ExtractMasked {
     /// That cluster's [`MaskingKeysReply::fingerprints`].
     #[prost(bytes = "vec", repeated, tag = "5")]
     pub fingerprints: Vec<Vec<u8>>,
+    /// Whether the older versions of the key go too. Up to version 0.4.0 an HSM ignores this.
+    #[prost(bool, tag = "6")]
+    pub all_versions: bool,
 }
 
 /// Answer to [`ExtractMasked`].
@@ -45,10 +48,16 @@ pub struct MaskedReply {
     /// For [`InsertMasked`], within ten minutes.
     #[prost(bytes = "vec", tag = "1")]
     pub masked: Vec<u8>,
+    /// The numbers of the key's versions that it lacks.
+    #[prost(uint32, repeated, tag = "2")]
+    pub versions_left_out: Vec<u32>,
+    /// Whether the HSM has followed [`ExtractMasked::all_versions`].
+    #[prost(bool, tag = "3")]
+    pub has_all_versions: bool,
 }
 
 /// Imports a key or user from another cluster. A key needs its owner or an admin; a user needs an admin. The answer is
-/// [`super::ObjectReply`] for a key.
+/// [`super::ObjectReply`] for a key. An admin also imports keys that were rescued from a backup this way.
 #[derive(Clone, PartialEq, Message)]
 pub struct InsertMasked {
     /// As [`MaskedReply::masked`].

@@ -53,6 +53,12 @@ impl Operation {
             | Self::InsertMasked(_)
             | Self::WriteRecords(_)
             | Self::SetSecurityDomain(_)
+            | Self::SetDeletionPolicy(_)
+            | Self::UndeleteKeys(_)
+            | Self::PurgeKeys(_)
+            | Self::UndeleteUser(_)
+            | Self::TransferKey(_)
+            | Self::TransferAndDeleteUser(_)
             | Self::SetTokenTimeouts(_) => true,
             Self::Ping(_)
             | Self::Hello(_)
@@ -99,6 +105,8 @@ impl Operation {
             | Self::ReadRecords(_)
             | Self::SaltedEncrypt(_)
             | Self::SaltedDecrypt(_)
+            | Self::ListDeletedKeys(_)
+            | Self::ListDeletedUsers(_)
             | Self::SecurityDomain(_) => false,
         }
     }

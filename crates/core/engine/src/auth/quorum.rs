@@ -95,7 +95,7 @@ impl Connection {
         });
         let shared = shared
             .ok_or_else(|| Error::arguments("a key can be shared only with other crypto users"))?;
-        Ok(Some(KeyPermissions { shared, manage_quorum, use_quorum }))
+        Ok(Some(KeyPermissions { shared, manage_quorum, use_quorum, ..KeyPermissions::default() }))
     }
 
     pub(crate) fn share_key(&mut self, request: &ShareKey) -> Result<(), Error> {
@@ -395,7 +395,7 @@ fn requested_service(service: i32) -> Result<Service, Error> {
 /// Who shares a key, and its quorum values.
 pub(crate) fn key_access(state: &State, handle: Handle) -> KeyAccess {
     // All fields are named, so that a new one can't be left behind unnoticed.
-    let KeyPermissions { shared, manage_quorum, use_quorum } =
+    let KeyPermissions { shared, manage_quorum, use_quorum, deleted_users: _ } =
         state.access(handle).cloned().unwrap_or_default();
     let shared_users = shared.into_iter().filter_map(|id| user_name(state, id)).collect();
     KeyAccess { shared_users, manage_quorum, use_quorum }

@@ -58,6 +58,7 @@ impl Connection {
         check_name(&request.user)?;
         self.may(&Action::ManageUsers)?;
         let name = request.user.to_ascii_lowercase();
+        self.engine.tick_before_deletion()?;
         self.change(Command::DeleteUser { name, role })?;
         Ok(())
     }
@@ -248,7 +249,7 @@ impl Connection {
 }
 
 /// "User name: ≤ 31 characters, only special character `_`" (CloudHSM's quotas).
-fn check_name(name: &str) -> Result<(), Error> {
+pub(crate) fn check_name(name: &str) -> Result<(), Error> {
     let good = (1..=limits::USER_NAME_CHARS_MAX).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     if !good {

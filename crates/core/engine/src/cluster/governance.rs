@@ -78,6 +78,7 @@ impl Connection {
             }),
             warnings: warnings(state, contact, &raft_statuses, lost),
             generation: state.generation(),
+            keep_deleted_seconds: state.keep_deleted_seconds().unwrap_or(0),
             recovery_keys: Some({
                 let (keys, threshold) = state.recovery_keys();
                 SetRecoveryKeys { keys: keys.to_vec(), threshold }

@@ -13,6 +13,8 @@ use crate::options::Clock;
 
 /// The time between two ticks while a destruction waits. A restart of all HSMs delays it by at most this much.
 const TICK_INTERVAL_MS: u64 = TICK_MS_MAX / 3 * 2;
+/// How far the state's running time may lag at a deletion. A jump of the wall clock shortens the period by at most this.
+const DELETION_LAG_MS_MAX: u64 = 1000;
 
 /// This HSM's estimate of the running time: the state's, and the time since this HSM first saw that value.
 pub(crate) struct RunningClock {
@@ -53,14 +55,23 @@ impl Engine {
             // Followers measure too, so that a change of leader loses no time.
             let (now, applied) = (self.now(&state), state.now());
             let is_interval_over = now.running_ms - applied.running_ms >= TICK_INTERVAL_MS;
-            let releases_record = || {
-                state.due_record(now).is_some()
-                    && state.due_record(ClusterTime { wall_ms: now.wall_ms, ..applied }).is_none()
-            };
+            let is_due = |now| state.due_record(now).is_some() || state.has_expired_deletions(now);
+            let releases_record =
+                || is_due(now) && !is_due(ClusterTime { wall_ms: now.wall_ms, ..applied });
             state.needs_wall_time(now.wall_ms)
                 || (state.needs_running_time() && (is_interval_over || releases_record()))
         };
         if is_needed && self.replicator.leads() { self.tick() } else { Ok(()) }
+    }
+
+    /// A waiting period counts from the state's running time, so that must be current. Many deletions share one tick.
+    pub(crate) fn tick_before_deletion(&self) -> Result<(), Error> {
+        let is_needed = {
+            let state = self.replicator.state().read();
+            state.keep_deleted_seconds().is_some_and(|seconds| seconds > 0)
+                && self.running_clock.now_ms(&state) - state.now().running_ms > DELETION_LAG_MS_MAX
+        };
+        if is_needed { self.tick() } else { Ok(()) }
     }
 
     /// Brings both clocks of the state up to date, if its level has ticks.

@@ -363,8 +363,14 @@ impl Connection {
                 token.push(NewObject { id, owner, meta, blob });
                 contents.push((id, content));
             } else {
-                let object =
-                    Object { handle: Handle(0), id: ObjectId::default(), owner, version: 0, meta };
+                let object = Object {
+                    handle: Handle(0),
+                    id: ObjectId::default(),
+                    owner,
+                    version: 0,
+                    created_ms: 0,
+                    meta,
+                };
                 session.push(SessionObject {
                     object,
                     session: self.request.header.session,

@@ -179,17 +179,25 @@ impl Engine {
     /// Returns the blocks that were idle since the last call, or all if this HSM is stopping.
     pub(crate) fn release_idle_leases(&self) {
         let all: Vec<Arc<UseLease>> = lock(&self.leases.0).values().map(Arc::clone).collect();
+        let is_current = |lease: &UseLease| {
+            let state = self.replicator.state().read();
+            state.ledger(lease.handle).is_some_and(|ledger| ledger.since == lease.since)
+        };
         for lease in all {
-            let idle = !lease.used.swap(false, Ordering::Relaxed);
+            // A deleted key may come back, with its count.
+            let has_ended = !is_current(&lease);
+            let idle = !lease.used.swap(false, Ordering::Relaxed) || has_ended;
             if (idle || self.is_draining())
                 && let Err(error) = lease.give_back(self)
             {
                 tracing::warn!(handle = %lease.handle, %error, "cannot release a key's reserved uses; they count against its limit");
             }
+            if has_ended {
+                let mut leases = lock(&self.leases.0);
+                if leases.get(&lease.handle).is_some_and(|it| Arc::ptr_eq(it, &lease)) {
+                    leases.remove(&lease.handle);
+                }
+            }
         }
-        let state = self.replicator.state().read();
-        lock(&self.leases.0).retain(|handle, lease| {
-            state.ledger(*handle).is_some_and(|ledger| ledger.since == lease.since)
-        });
     }
 }

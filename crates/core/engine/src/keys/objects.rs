@@ -69,7 +69,7 @@ impl Connection {
     }
 
     /// Looks up an object and runs `check` on the same state, so the verdict is for exactly this metadata. A miss
-    /// counts only after a read barrier, so a key just made on another HSM is found.
+    /// counts only after a read barrier, so a key just made, shared or transferred on another HSM is found.
     ///
     /// # Errors
     /// CKR_OBJECT_HANDLE_INVALID if there is none, or the check's error.
@@ -93,8 +93,14 @@ impl Connection {
             }
             None => Ok(None),
         };
-        if let Some(found) = self.view(look)? {
-            return Ok(found);
+        match self.view(look) {
+            Ok(Some(found)) => return Ok(found),
+            Err(error)
+                if ![CKR_OBJECT_HANDLE_INVALID, CKR_KEY_HANDLE_INVALID].contains(&error.ckr()) =>
+            {
+                return Err(error);
+            }
+            _ => {}
         }
         self.leave_batch()?;
         self.engine.read_barrier(self.request.header.seen)?;
@@ -294,6 +300,7 @@ impl Connection {
         self.may(&Action::Destroy(object.record()))?;
         match object {
             VisibleObject::Token(object) => {
+                self.engine.tick_before_deletion()?;
                 self.change(Command::DestroyObject { handle })?;
                 self.engine.contents.drop_object(object.id);
             }

@@ -77,7 +77,7 @@ impl Connection {
                     reply.more = true;
                     break;
                 }
-                let record = to_message(record);
+                let record = record_message(record);
                 bytes += prost::Message::encoded_len(&record);
                 reply.records.push(record);
             }
@@ -106,6 +106,8 @@ impl Connection {
         if puts.iter().any(has_deadline) {
             // The waiting period counts from the running time that the state has.
             self.engine.tick()?;
+        } else if !deletes.is_empty() {
+            self.engine.tick_before_deletion()?;
         }
         let transaction = RecordTransaction { conditions, puts, deletes };
         self.change(Command::WriteRecords { transaction }).map(drop)
@@ -209,7 +211,9 @@ impl Engine {
     }
 }
 
-fn to_message(record: &UserRecord) -> message::UserRecord {
+/// A record as its owner reads it.
+#[must_use]
+pub fn record_message(record: &UserRecord) -> message::UserRecord {
     let UserRecord { id: _, owner: _, name, version, content, ends_running_ms: _, keys } =
         record.clone();
     let UserRecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } =

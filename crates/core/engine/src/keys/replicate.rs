@@ -8,18 +8,19 @@
 //! of 12 bytes, and AES-256-GCM's ciphertext and tag of an encoded [`ReplicationPayload`] with the head as associated
 //! data. The key is HKDF-SHA256 of the masking key over the masking domain and the salt.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cryptoki_sys::*;
 use prost::Message;
 use strongroom_crypto::symmetric::{self, AeadKey};
 use strongroom_vault::attributes::bip32::CKA_STRONGROOM_ANCESTORS;
 use strongroom_vault::level::REPLICATION_HAS_QUORUM;
-use strongroom_vault::quorum::Service;
-use strongroom_vault::rules::Rules;
+use strongroom_vault::lifecycle::LifecycleCommand;
+use strongroom_vault::quorum::{Service, TOKEN_SECONDS_MAX};
+use strongroom_vault::rules::{KeyVersion, Rules};
 use strongroom_vault::{
-    Action, Command, Handle, KeyPermissions, NewObject, Object, ObjectId, ObjectMetadata, Outcome,
-    PasswordVerifier, Refusal, Role, Signer, State, User, codec,
+    Action, AttributeFlags, Command, Handle, KeyPermissions, NewObject, Object, ObjectId,
+    ObjectMetadata, Outcome, PasswordVerifier, Refusal, Role, Signer, State, User, codec,
 };
 use strongroom_wire::limits;
 use strongroom_wire::message::{
@@ -34,6 +35,7 @@ use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::{Error, bail};
 use crate::keys::objects::VisibleObject;
+use crate::keys::rescue::RescueBody;
 use crate::masking::content::ObjectContent;
 use crate::masking::mask::{self, opaque};
 
@@ -46,27 +48,34 @@ const CONTEXT: &[u8] = b"strongroom parcel for a clone 1\0";
 const FINGERPRINT_CONTEXT: &[u8] = b"strongroom masking key fingerprint 1\0";
 /// A parcel's lifetime, and the largest difference between two clusters' clocks, in milliseconds.
 const AGE_MS_MAX: u64 = 600_000;
+/// That of a rescue's parcel, which waits for a quorum token.
+const RESCUE_AGE_MS_MAX: u64 = TOKEN_SECONDS_MAX as u64 * 1000;
 /// Objects looked at before the state may change again.
 const SCANNED_MAX: usize = 4096;
 
 /// The sealed content.
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
-struct ReplicationPayload {
+pub(super) struct ReplicationPayload {
     /// The destination cluster.
     #[prost(string, tag = "1")]
-    cluster_id: String,
+    pub(super) cluster_id: String,
     #[prost(uint64, tag = "2")]
-    time_ms: u64,
+    pub(super) time_ms: u64,
     #[prost(message, optional, tag = "3")]
-    key: Option<KeyBody>,
+    pub(super) key: Option<KeyBody>,
     #[prost(message, optional, tag = "4")]
-    user: Option<UserBody>,
+    pub(super) user: Option<UserBody>,
+    /// In place of `key`: all its versions, oldest first.
+    #[prost(message, repeated, tag = "5")]
+    pub(super) versions: Vec<KeyBody>,
+    #[prost(message, optional, tag = "6")]
+    pub(super) rescue: Option<RescueBody>,
 }
 
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
-struct KeyBody {
+pub(super) struct KeyBody {
     #[prost(bytes = "vec", tag = "1")]
     id: Vec<u8>,
     /// The metadata in the vault's encoding.
@@ -86,7 +95,7 @@ struct KeyBody {
 
 #[derive(PartialEq, Message)]
 #[prost(skip_debug)]
-struct UserBody {
+pub(super) struct UserBody {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(int32, tag = "2")]
@@ -133,13 +142,18 @@ impl Connection {
 
     fn extracted(&mut self, request: &ExtractMasked) -> Result<message::Outcome, Error> {
         let quorum = self.source_quorum(Handle(request.handle))?;
-        let (key, user) = match request.handle {
-            0 => (None, Some(self.user_body(request)?)),
-            handle => (Some(self.key_body(Handle(handle), &request.cluster_id)?), None),
+        let mut body = ReplicationPayload {
+            cluster_id: request.cluster_id.clone(),
+            time_ms: (self.engine.clock)(),
+            ..ReplicationPayload::default()
         };
-        let time_ms = (self.engine.clock)();
-        let body =
-            ReplicationPayload { cluster_id: request.cluster_id.clone(), time_ms, key, user };
+        let versions_left_out = match request.handle {
+            0 => {
+                body.user = Some(self.user_body(request)?);
+                Vec::new()
+            }
+            handle => self.add_key(&mut body, Handle(handle), request.all_versions)?,
+        };
         let domain = self.read_state(State::masking_domain);
         let masked = self.engine.masking.pack(&domain, &request.fingerprints, &body)?;
         if masked.len() > limits::DATA_BYTES_MAX {
@@ -150,7 +164,11 @@ impl Connection {
             self.require_approval(service, "source", "--approval")?;
             self.use_approval(service, key)?;
         }
-        Ok(message::Outcome::Masked(MaskedReply { masked }))
+        Ok(message::Outcome::Masked(MaskedReply {
+            masked,
+            versions_left_out,
+            has_all_versions: request.all_versions,
+        }))
     }
 
     /// The quorum that the caller needs to replicate a key, or for handle 0 a user. The destination may be an old copy
@@ -191,7 +209,40 @@ impl Connection {
         bail!(ckr, "{message}: pass a signed `{name}` token of the {side} cluster with {option}");
     }
 
-    fn key_body(&mut self, handle: Handle, destination: &str) -> Result<KeyBody, Error> {
+    /// Adds a key, or all its versions, to a parcel. Returns the numbers of the versions that it leaves out.
+    fn add_key(
+        &mut self,
+        body: &mut ReplicationPayload,
+        handle: Handle,
+        all_versions: bool,
+    ) -> Result<Vec<u32>, Error> {
+        let key = self.key_body(handle, &body.cluster_id, all_versions)?;
+        let (mut others, is_newest) = self.read_state(|state| {
+            let others = state.other_versions(handle).map(|it| (state.version(it), it));
+            (Vec::from_iter(others), state.is_newest_version(handle))
+        });
+        others.reverse();
+        if !all_versions {
+            body.key = Some(key);
+            return Ok(others.into_iter().map(|(number, _)| number).collect());
+        }
+        // An older version's quorum may have approvers who were removed since.
+        if !is_newest {
+            bail!("to replicate all versions of a key, select its newest one");
+        }
+        for (_, other) in others {
+            body.versions.push(self.key_body(other, &body.cluster_id, true)?);
+        }
+        body.versions.push(key);
+        Ok(Vec::new())
+    }
+
+    fn key_body(
+        &mut self,
+        handle: Handle,
+        destination: &str,
+        keeps_version: bool,
+    ) -> Result<KeyBody, Error> {
         let VisibleObject::Token(object) = self.object(handle)? else {
             bail!("a session key can't be replicated: use a token key");
         };
@@ -206,20 +257,28 @@ impl Connection {
                     "the key has an ancestor's quorum or policy: replicate that key, and derive this one there"
                 );
             }
+            if !object.meta.flags.contains(AttributeFlags::DESTROYABLE) && state.is_held(&object) {
+                bail!(
+                    CKR_ACTION_PROHIBITED,
+                    "the key belongs to a KMS key or a KMIP object, and no gateway would find its copy: use `strongroom backup rescue`"
+                );
+            }
             // The owner could destroy the key and insert it again, with a new count.
             if destination == state.cluster_id() {
                 state.check_count_may_restart(object.handle)?;
             }
             let access = key_access(state, object.handle);
-            // The copy is a first version that does not rotate by itself.
-            let Rules { policy, tags, version: _, rotate_every_s: _, rotate_at_ms: _ } =
+            // The copy does not rotate by itself.
+            let Rules { policy, tags, version, rotate_every_s: _, rotate_at_ms: _ } =
                 state.rules(object.handle).cloned().unwrap_or_default();
-            let rules = Rules { policy, tags, version: None, rotate_every_s: 0, rotate_at_ms: 0 };
+            let only = KeyVersion { first: handle, number: 1, replaced: false };
+ let version = keeps_version.then(|| version.unwrap_or(only));
+ let rules = Rules { policy, tags, version, rotate_every_s: 0, rotate_at_ms: 0 };
             let owner = user_name(state, object.owner).unwrap_or_default();
             Ok((owner, access, codec::encode_rules(&rules)))
         })?;
         let content = VisibleObject::Token(object.clone()).content(self)?;
-        let Object { id, mut meta, handle: _, owner: _, version: _ } = *object;
+        let Object { id, mut meta, handle: _, owner: _, version: _, created_ms: _ } = *object;
         // Its handles mean other keys in the destination.
         meta.more.remove(&CKA_STRONGROOM_ANCESTORS);
         Ok(KeyBody {
@@ -284,20 +343,88 @@ impl Connection {
             self.read_state(|state| (state.masking_domain(), state.cluster_id().to_owned()));
         let body = self.engine.masking.unpack(&domain, &request.masked)?;
         let age_ms = (self.engine.clock)().abs_diff(body.time_ms);
-        if body.cluster_id != cluster_id || age_ms > AGE_MS_MAX {
+        if body.cluster_id != cluster_id
+            || age_ms > if body.rescue.is_some() { RESCUE_AGE_MS_MAX } else { AGE_MS_MAX }
+        {
             bail!(
                 "the replicated data is for another cluster, or older than ten minutes: check the \
              clocks and replicate again"
             );
         }
-        match (body.key, body.user) {
-            (Some(key), None) => self.insert_key(&domain, key).map(Some),
-            (None, Some(user)) => self.insert_user(&user).map(|()| None),
-            _ => Err(Error::Damaged("the replicated data holds neither a key nor a user")),
+        match body {
+            ReplicationPayload { key: Some(key), .. } => {
+                self.insert_key(&domain, vec![key]).map(Some)
+            }
+            ReplicationPayload { user: Some(user), .. } => self.insert_user(&user).map(|()| None),
+            ReplicationPayload { rescue: Some(rescue), .. } => {
+                self.insert_rescued(&domain, rescue).map(|()| None)
+            }
+            ReplicationPayload { versions, .. } => self.insert_key(&domain, versions).map(Some),
         }
     }
 
-    fn insert_key(&mut self, domain: &[u8; 16], body: KeyBody) -> Result<message::Outcome, Error> {
+    /// Inserts a key, or those of its versions that this cluster lacks.
+    fn insert_key(
+        &mut self,
+        domain: &[u8; 16],
+        bodies: Vec<KeyBody>,
+    ) -> Result<message::Outcome, Error> {
+        let ids = bodies.iter().filter_map(|body| ObjectId::from_slice(&body.id)).collect();
+        let holders = self.engine.holders_of(&ids);
+        let existing = bodies.iter().rev().find_map(|body| {
+            let number = codec::decode_rules(&body.rules).ok()?.version.map_or(1, |it| it.number);
+            Some((*holders.get(&ObjectId::from_slice(&body.id)?)?, number))
+        });
+        if let Some(key) =
+            self.read_state(|state| holders.values().find(|it| state.object(**it).is_none()))
+        {
+            bail!(
+                CKR_FUNCTION_FAILED,
+                "the destination cluster keeps this key as the deleted key {:#018x}: use `key undelete` there",
+                key.0
+            );
+        }
+        let missing =
+            bodies.into_iter().filter(|body| holders.keys().all(|id| id.0[..] != body.id));
+        let mut versions =
+            missing.map(|body| self.replica(domain, body)).collect::<Result<Vec<_>, _>>()?;
+        let command = match (versions.pop(), existing) {
+            (None, Some((key, _))) => {
+                bail!(
+                    CKR_FUNCTION_FAILED,
+                    "the destination cluster has this key already: {:#018x}",
+                    key.0
+                )
+            }
+            (None, None) => {
+                return Err(Error::Damaged("the replicated data holds neither a key nor a user"));
+            }
+            (Some((object, access, rules)), _) if rules.version.is_none() => {
+                Command::InsertObject { object, access, rules: Box::new(rules) }
+            }
+            (Some(newest), _) => {
+                self.check_lifecycle()?;
+                versions.push(newest);
+                LifecycleCommand::InsertVersions { existing, versions }.into()
+            }
+        };
+        if self.needs_admin_quorum()? {
+            self.require_approval(Service::User, "destination", "--destination-approval")?;
+        }
+        match self.change(command)? {
+            Outcome::Created(made) if made.len() == 1 => {
+                Ok(message::Outcome::Object(ObjectReply { handle: made[0].0 }))
+            }
+            _ => Err(Error::Bug("expected one handle for the replicated key")),
+        }
+    }
+
+    /// A parcel's key, with this cluster's users and under its masking key.
+    fn replica(
+        &mut self,
+        domain: &[u8; 16],
+        body: KeyBody,
+    ) -> Result<(NewObject, KeyPermissions, Rules), Error> {
         const DAMAGED: Error = Error::Damaged("the replicated key is malformed");
         let id = ObjectId::from_slice(&body.id).ok_or(DAMAGED)?;
         let meta: ObjectMetadata = codec::decode_meta(&body.meta).map_err(|_| DAMAGED)?;
@@ -307,13 +434,6 @@ impl Connection {
         }
         self.check_new_kind(&meta, content.key.as_ref())?;
         let rules = codec::decode_rules(&body.rules).map_err(|_| DAMAGED)?;
-        if let Some(handle) = self.engine.holder_of(id) {
-            bail!(
-                CKR_FUNCTION_FAILED,
-                "the destination cluster has this key already: 0x{:016x}",
-                handle.0
-            );
-        }
         let given = body.access.unwrap_or_default();
         let (owner, access) = self.view(|state, _| {
             let user = |name: &String| {
@@ -327,20 +447,10 @@ impl Connection {
             };
             let shared = given.shared_users.iter().map(user).collect::<Result<_, _>>()?;
             let (manage_quorum, use_quorum) = (given.manage_quorum, given.use_quorum);
-            Ok((user(&body.owner)?, KeyPermissions { shared, manage_quorum, use_quorum }))
+            Ok((user(&body.owner)?, KeyPermissions { shared, manage_quorum, use_quorum, ..KeyPermissions::default() }))
         })?;
-        if self.needs_admin_quorum()? {
-            self.require_approval(Service::User, "destination", "--destination-approval")?;
-        }
         let blob = self.engine.masking.mask(domain, id, &content)?;
-        let object = NewObject { id, owner, meta, blob };
-        let rules = Box::new(rules);
-        match self.change(Command::InsertObject { object, access, rules })? {
-            Outcome::Created(made) if made.len() == 1 => {
-                Ok(message::Outcome::Object(ObjectReply { handle: made[0].0 }))
-            }
-            _ => Err(Error::Bug("expected one handle for the replicated key")),
-        }
+        Ok((NewObject { id, owner, meta, blob }, access, rules))
     }
 
     fn insert_user(&mut self, body: &UserBody) -> Result<(), Error> {
@@ -361,23 +471,25 @@ impl Connection {
 }
 
 impl Engine {
-    /// The object with an identity, which a clone's objects keep.
-    fn holder_of(&self, id: ObjectId) -> Option<Handle> {
-        let mut after = Handle(0);
+    /// The live and deleted objects with these identities, which a clone's objects keep.
+    fn holders_of(&self, ids: &BTreeSet<ObjectId>) -> BTreeMap<ObjectId, Handle> {
+        let (mut holders, mut after) = (BTreeMap::new(), Handle(0));
         loop {
             let state = self.replicator.state().read();
-            let objects: Vec<&Object> = state.objects_after(after).take(SCANNED_MAX).collect();
-            after = objects.last()?.handle;
-            if let Some(object) = objects.iter().find(|object| object.id == id) {
-                return Some(object.handle);
-            }
+            let objects: Vec<&Object> =
+                state.stored_objects_after(after).take(SCANNED_MAX).collect();
+            let Some(last) = objects.last() else { return holders };
+            after = last.handle;
+            holders.extend(
+                objects.iter().filter(|it| ids.contains(&it.id)).map(|it| (it.id, it.handle)),
+            );
         }
     }
 }
 
 impl mask::ObjectMasker {
     /// Fingerprints of this HSM's masking keys, by epoch.
-    fn fingerprints(&self, domain: &[u8; 16]) -> BTreeMap<u64, [u8; FINGERPRINT_BYTES]> {
+    pub(super) fn fingerprints(&self, domain: &[u8; 16]) -> BTreeMap<u64, [u8; FINGERPRINT_BYTES]> {
         let fingerprint = |epoch| {
             let key = self.secret(epoch)?;
             let info = [FINGERPRINT_CONTEXT, domain].concat();
@@ -388,7 +500,7 @@ impl mask::ObjectMasker {
     }
 
     /// Seals a parcel under the newest key that both clusters have.
-    fn pack(
+    pub(super) fn pack(
         &self,
         domain: &[u8; 16],
         theirs: &[Vec<u8>],

@@ -172,7 +172,7 @@ impl Engine {
     }
 
     /// The newest public key object of its owner that has the same key.
-    fn public_half(
+    pub(super) fn public_half(
         &self,
         domain: &[u8; 16],
         private: &Object,

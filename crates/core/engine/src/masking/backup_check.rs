@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use strongroom_vault::Object;
 
+use crate::error::Error;
+use crate::masking::content::ObjectContent;
 use crate::masking::mask::ObjectMasker;
 use crate::masking::secrets::EpochSecrets;
 
@@ -20,16 +22,20 @@ impl MaskedObjectChecker {
         Self { masking: ObjectMasker::new(secrets), domain }
     }
 
+    pub(crate) fn open(&self, object: &Object, blob: &[u8]) -> Result<Arc<ObjectContent>, Error> {
+        self.masking.unmask(&self.domain, object.id, &object.meta, blob)
+    }
+
     /// Whether this is the sealed body of the object.
     #[must_use]
     pub fn opens(&self, object: &Object, blob: &[u8]) -> bool {
-        self.masking.unmask(&self.domain, object.id, &object.meta, blob).is_ok()
+        self.open(object, blob).is_ok()
     }
 
     /// The object's body under another cluster's masking key; `None` if it does not open.
     #[must_use]
     pub fn remask_for(&self, other: &Self, object: &Object, blob: &[u8]) -> Option<Vec<u8>> {
-        let content = self.masking.unmask(&self.domain, object.id, &object.meta, blob).ok()?;
+        let content = self.open(object, blob).ok()?;
         other.masking.mask(&other.domain, object.id, &content).ok()
     }
 }

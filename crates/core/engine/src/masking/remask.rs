@@ -90,7 +90,7 @@ impl Engine {
         }
         let (domain, objects) = {
             let state = self.replicator.state().read();
-            let objects = state.objects_after(progress.after).take(scanned_max).cloned();
+            let objects = state.stored_objects_after(progress.after).take(scanned_max).cloned();
             (State::masking_domain(&state), objects.collect::<Vec<Object>>())
         };
         let leads = self.replicator.leads();

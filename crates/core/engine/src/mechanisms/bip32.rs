@@ -4,7 +4,7 @@ use cryptoki_sys::*;
 use strongroom_crypto::bip32::{self, CKK_BIP32, NodeInfo, TreeCurve, VersionBytes};
 use strongroom_crypto::{Key, MechanismKind};
 use strongroom_vault::attributes::{self, Attribute, CreationMethod, ObjectDraft};
-use strongroom_vault::{Action, AttributeFlags, Handle, Object};
+use strongroom_vault::{AttributeFlags, Handle, Object};
 use strongroom_wire::message::{DeriveKeyPair, Mechanism, Outcome};
 
 use crate::audit::uses::KeyOperation;
@@ -115,15 +115,14 @@ impl Connection {
         Ok(found)
     }
 
-    /// The caller's token keys that hold `key` and have a quorum or a policy. `with_oldest` adds the oldest one, which may
+    /// The token keys that bind the caller, hold `key`, and have a quorum or a policy. `with_oldest` adds the oldest one, which may
     /// get a policy later. Listing all would let a program that derives one key at each start grow the list without bound.
     fn token_keys_equal_to(&mut self, key: &Key, with_oldest: bool) -> Result<Vec<Handle>, Error> {
         let check_value =
             key.check_value().ok_or(Error::Bug("the derived key has no check value"))?;
         let candidates: Vec<(Handle, bool)> = self.view(|state, who| {
-            let owned = state
-                .wallet_keys(check_value)
-                .filter(|it| state.authorise(who, &Action::Own(it)).is_ok());
+            let owned =
+                state.wallet_keys(check_value).filter(|it| state.binds_derivations_of(who, it));
             Ok(owned.map(|it| (it.handle, state.is_guarded(it.handle))).collect())
         })?;
         let mut found = Vec::new();

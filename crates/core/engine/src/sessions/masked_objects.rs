@@ -220,7 +220,7 @@ pub(crate) fn decode(
     sound.then(|| {
         let owner = UserId(body.owner);
         ClientCopy::Object(Arc::new(SessionObject {
-            object: Object { handle, id: ObjectId::default(), owner, version, meta },
+            object: Object { handle, id: ObjectId::default(), owner, version, created_ms: 0, meta },
             session: given.session,
             login,
             content: Arc::new(content),
@@ -262,6 +262,7 @@ mod tests {
         ClientCopy::Object(Arc::new(SessionObject {
             object: Object {
                 handle: Handle(Handle::SESSION_BIT | 5),
+                created_ms: 0,
                 id: ObjectId::default(),
                 owner: UserId(3),
                 version: 4,

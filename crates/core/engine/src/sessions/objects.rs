@@ -404,6 +404,7 @@ mod tests {
             object: Object {
                 handle: Handle(0),
                 id: ObjectId([0; 16]),
+                created_ms: 0,
                 owner: UserId(3),
                 version: 0,
                 meta: meta.clone(),

@@ -1,5 +1,7 @@
 //! Objects after the cluster's secrets were replaced.
 
+use strongroom_wire::message::{Operation, SetDeletionPolicy, UndeleteKeys};
+
 use crate::follower::follower;
 use crate::support::*;
 
@@ -87,4 +89,19 @@ fn a_blob_that_does_not_open_keeps_its_key() {
     hsm.memory.epochs.rotate();
     keep_house(&hsm, 200);
     assert_eq!((epochs(&hsm), hsm.engine.masked_from()), (vec![1], 1));
+}
+
+#[test]
+fn deleted_key_is_masked_anew() {
+    let hsm = Hsm::raised();
+    hsm.admin().done(Operation::SetDeletionPolicy(SetDeletionPolicy { keep_seconds: 3600 }));
+    let (_, key) = hsm.alice().pair(p256());
+    hsm.alice().done(destroy(key));
+    hsm.memory.epochs.rotate();
+    keep_house(&hsm, 1);
+    assert_eq!(epochs(&hsm), [2; 2]);
+    hsm.memory.epochs.forget_before(2);
+    let mut alice = hsm.restart().alice();
+    alice.done(Operation::UndeleteKeys(UndeleteKeys { ids: vec![key], allow_duplicates: false }));
+    alice.bytes(ecdsa(key));
 }

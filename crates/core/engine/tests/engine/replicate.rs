@@ -3,7 +3,7 @@
 use cryptoki_sys::*;
 use strongroom_wire::message::{
     ExtractMasked, InsertMasked, KeyAccess, KeyInfo, MaskingKeys, Operation, Outcome,
-    QuorumService, Role, SetKeyRules, SetQuorumValue, ShareKey,
+    QuorumService, Role, RotateKey, SetKeyRules, SetQuorumValue, ShareKey,
 };
 
 use crate::quorum::{Signer, approval, token};
@@ -285,4 +285,45 @@ fn permanent_use_count_does_not_restart() {
         assert_eq!(to_itself.unwrap_err().status, CKR_ACTION_PROHIBITED);
         assert_eq!(alice.refused(cmac()), CKR_KEY_EXHAUSTED);
     }
+}
+
+#[test]
+fn all_versions_arrive_as_one_key() {
+    let (source, clone) = (Hsm::raised(), Hsm::raised());
+    let (mut here, mut there) = (source.alice(), clone.alice());
+    let label = [(CKA_LABEL, &b"payroll"[..])];
+    let (mut handle, mut macs) = (here.object(aes(&label)), Vec::new());
+    // The second time, the clone has some of them already.
+    for rotations in [2, 1] {
+        for _ in 0..rotations {
+            macs.push(here.bytes(sign(handle, mechanism(CKM_AES_CMAC), b"data")));
+            here.call(Operation::RotateKey(RotateKey { handle })).unwrap();
+            handle = here.find(template(&label), 9)[0];
+        }
+        let all = ExtractMasked { all_versions: true, ..key(handle) };
+        let insert = extracted(&mut here, &mut there, all).unwrap();
+        let arrived = there.object(insert);
+        assert_eq!(there.find(template(&label), 9), [arrived]);
+        for mac in &macs {
+            there.done(verify(arrived, mechanism(CKM_AES_CMAC), b"data", mac));
+        }
+    }
+}
+
+#[test]
+fn version_that_came_alone_gets_its_number_with_the_others() {
+    let (source, clone) = (Hsm::raised(), Hsm::raised());
+    let (mut here, mut there) = (source.alice(), clone.alice());
+    let handle = here.object(aes(&[]));
+    here.call(Operation::RotateKey(RotateKey { handle })).unwrap();
+    let newest = key(here.find(template(&[]), 9)[0]);
+    let alone = extracted(&mut here, &mut there, newest.clone()).unwrap();
+    let arrived = there.object(alone);
+    let all =
+        extracted(&mut here, &mut there, ExtractMasked { all_versions: true, ..newest }).unwrap();
+    assert_eq!(there.object(all), arrived);
+    assert_eq!(
+        there.find(template(&[(strongroom_vault::rules::CKA_VERSION, &number(2))]), 9),
+        [arrived]
+    );
 }

@@ -1,5 +1,6 @@
 //! Shows what a restore would change: a member compares a backup of its cluster with its state.
 
+use strongroom_files::escape;
 use strongroom_vault::{Handle, Replicator as _, RestoreDifference, Role};
 use strongroom_wire::backup::BackupContents;
 
@@ -9,6 +10,8 @@ use crate::hsm::Member;
 
 /// The most differences of one kind to list.
 const LINES_MAX: usize = 1000;
+/// Of each label, so that all lines fit into one reply. That of a KMIP object has up to 106.
+const LABEL_CHARS_MAX: usize = 106;
 
 /// Describes a backup and how it differs from the cluster.
 ///
@@ -17,6 +20,7 @@ const LINES_MAX: usize = 1000;
 pub(super) fn compare(
     member: &Member,
     backup: &OpenedBackup<'_>,
+    with_labels: bool,
 ) -> Result<BackupContents, BackupError> {
     let (_, old) = backup.state()?;
     let state = member.node.state().read();
@@ -26,16 +30,24 @@ pub(super) fn compare(
         ));
     }
     let difference = state.if_restored(&old);
-    let (differences, difference_count) = (lines(&difference), Some(difference.count() as u64));
+    let (differences, difference_count) =
+        (lines(&difference, with_labels), Some(difference.count() as u64));
     Ok(BackupContents { differences, difference_count, ..contents(&backup.header, &old) })
 }
 
-fn lines(difference: &RestoreDifference) -> Vec<String> {
+fn lines(difference: &RestoreDifference, with_labels: bool) -> Vec<String> {
     let RestoreDifference { users_back, passwords_back, users_lost, keys_back, keys_lost } =
         difference;
     let mut lines = Vec::new();
-    let user = |(name, role): &(String, Role)| format!("{} {name}", super::role_name(*role));
-    let key = |(handle, owner): &(Handle, String)| format!("key 0x{:016x} of {owner}", handle.0);
+    let user = |(name, role): &(String, Role), what: &str| {
+        format!("{} {name} {what}", super::role_name(*role))
+    };
+    let key = |(handle, owner, label): &(Handle, String, Vec<u8>), what: &str| {
+        let line = format!("key 0x{:016x} of {owner} {what}", handle.0);
+        let label: String =
+            escape::line(&String::from_utf8_lossy(label)).chars().take(LABEL_CHARS_MAX).collect();
+        if with_labels && !label.is_empty() { format!("{line}: {label}") } else { line }
+    };
     list(&mut lines, "comes back", users_back, user);
     list(&mut lines, "gets the password from the backup", passwords_back, user);
     list(&mut lines, "is lost", users_lost, user);
@@ -44,8 +56,8 @@ fn lines(difference: &RestoreDifference) -> Vec<String> {
     lines
 }
 
-fn list<T>(lines: &mut Vec<String>, what: &str, of: &[T], name: impl Fn(&T) -> String) {
-    lines.extend(of.iter().take(LINES_MAX).map(|one| format!("{} {what}", name(one))));
+fn list<T>(lines: &mut Vec<String>, what: &str, of: &[T], name: impl Fn(&T, &str) -> String) {
+    lines.extend(of.iter().take(LINES_MAX).map(|one| name(one, what)));
     if let Some(more) = of.len().checked_sub(LINES_MAX + 1) {
         lines.push(format!("and {} more: {what}", more + 1));
     }
@@ -57,14 +69,20 @@ mod tests {
 
     #[test]
     fn what_comes_back_is_told_and_not_without_end() {
-        let keys = |count| (0..count).map(|n| (Handle(n), "alice".to_owned())).collect();
+        let keys = |count| {
+            (0..count).map(|n| (Handle(n), "alice".to_owned(), b"pay\n".to_vec())).collect()
+        };
         let difference = RestoreDifference {
             users_back: vec![("mallory".to_owned(), Role::CryptoUser)],
             passwords_back: vec![("admin".to_owned(), Role::Admin)],
             keys_back: keys(LINES_MAX as u64 + 7),
             ..RestoreDifference::default()
         };
-        let lines = lines(&difference);
+        assert_eq!(
+            lines(&difference, true)[2],
+            r"key 0x0000000000000000 of alice comes back: pay\u000a"
+        );
+        let lines = lines(&difference, false);
         assert_eq!(lines[0], "crypto user mallory comes back");
         assert_eq!(lines[1], "admin admin gets the password from the backup");
         assert_eq!(lines[2], "key 0x0000000000000000 of alice comes back");

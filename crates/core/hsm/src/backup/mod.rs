@@ -8,7 +8,7 @@
 //! - the cluster's security domain: a threshold of key holders ([`shares`]);
 //! - the recovery kit of a cluster of servers. It stays with the owner, who passes on one file's key at a time.
 //!
-//! [`format`] is the file, [`recipients`] its key, [`writer`] creates it, [`restore`] and [`comparison`] read it.
+//! [`format`] is the file, [`recipients`] its key, [`writer`] creates it, [`restore`], [`comparison`] and [`search`] read it.
 //! A restore begins a [`lineage`], or makes a [`copy`].
 //! Specified in `docs/spec/backup.md`. A restore checks all of a backup before it changes anything.
 
@@ -19,6 +19,7 @@ mod format;
 pub(crate) mod lineage;
 mod recipients;
 mod restore;
+mod search;
 mod shares;
 #[cfg(test)]
 mod tests;
@@ -166,7 +167,14 @@ pub(crate) fn receive_part(
             open().and_then(|backup| backup.check()).map(|(.., contents)| contents)
         }
         (MembershipState::Member(member), false) => {
-            service(&member).and_then(|_| comparison::compare(&member, &open()?))
+            service(&member).and_then(|_| match given.search {
+                // A control plane's operator is not the owner, and does not learn labels.
+                Some(_) if !hsm.is_supervised() => {
+                    Err(BackupError::Part("only a server's HSM searches a backup"))
+                }
+                Some(search) => search::search(&member, &open()?, search),
+                None => comparison::compare(&member, &open()?, hsm.is_supervised()),
+            })
         }
         (MembershipState::Member(_), true) => {
             Err(BackupError::Part("this HSM already belongs to a cluster"))

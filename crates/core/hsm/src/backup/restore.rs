@@ -117,18 +117,23 @@ impl<'a> OpenedBackup<'a> {
         self.read(|chunks| Ok(read_state(chunks)?))
     }
 
+    /// Passes each object's sealed body to `visit`.
+    pub(super) fn read_bodies(
+        &self,
+        visit: impl FnMut(ObjectId, &[u8]),
+    ) -> Result<(), BackupError> {
+        self.read(|chunks| Ok(read_bodies(chunks, visit)?)).map(drop)
+    }
+
     /// Whether each object opens under the cluster's secrets.
     fn check_objects(&self, secrets: &ClusterSecrets, state: &State) -> Result<(), BackupError> {
         let (objects, opener) = (objects_by_id(state), checker(secrets)?);
         let mut opened = 0;
-        self.read(|chunks| {
-            let opens = |id: ObjectId, body: &[u8]| {
-                let object = objects.get(&id);
-                opened += usize::from(object.is_some_and(|object| opener.opens(object, body)));
-            };
-            Ok(read_bodies(chunks, opens)?)
+        self.read_bodies(|id, body| {
+            opened +=
+                usize::from(objects.get(&id).is_some_and(|object| opener.opens(object, body)));
         })?;
-        if opened == state.object_count() {
+        if opened == state.stored_object_count() {
             Ok(())
         } else {
             Err(BackupError::Damaged("some of its keys cannot be decrypted"))
@@ -148,10 +153,10 @@ pub(super) fn read_secrets<R: Read>(
 }
 
 fn objects_by_id(state: &State) -> HashMap<ObjectId, &Object> {
-    state.objects_after(Handle(0)).map(|object| (object.id, object)).collect()
+    state.stored_objects_after(Handle(0)).map(|object| (object.id, object)).collect()
 }
 
-fn checker(secrets: &ClusterSecrets) -> Result<MaskedObjectChecker, BackupError> {
+pub(super) fn checker(secrets: &ClusterSecrets) -> Result<MaskedObjectChecker, BackupError> {
     let keys = RootSecrets::generate_alone(String::new())?.with_cluster(secrets.clone());
     Ok(MaskedObjectChecker::new(Arc::new(EngineKeys(Arc::new(keys))), secrets.masking_domain))
 }
@@ -254,7 +259,7 @@ pub(crate) fn discard_interrupted_restore(folder: &DataDirectory) -> Result<(), 
 
 /// The owner's certificate must be over a key among the secrets: without that key nobody can make a backup that passes
 /// for the cluster's.
-fn check_owner(secrets: &ClusterSecrets, state: &State) -> Result<(), BackupError> {
+pub(super) fn check_owner(secrets: &ClusterSecrets, state: &State) -> Result<(), BackupError> {
     let wrong =
         || BackupError::Damaged("its cluster key does not match the cluster certificate in it");
     let certificate = state.cluster_certificate().and_then(|der| Certificate::from_der(der).ok());
@@ -278,6 +283,7 @@ pub(super) fn contents(header: &BackupHeader, state: &State) -> BackupContents {
         trust_anchor: pem(state.trust_anchor()),
         differences: Vec::new(),
         difference_count: None,
+        found: None,
         scheduled_deletions: state.scheduled_deletions() as u64,
         user_names: state
             .users()

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use strongroom_pki::calendar;
 use strongroom_vault::clock::ClusterTime;
-use strongroom_vault::{Role, State};
+use strongroom_vault::level::KEEPS_DELETED_KEYS;
+use strongroom_vault::{Phase, Role, State};
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
 
 use crate::hsm::{ClientComponents, Hsm};
@@ -59,6 +60,7 @@ pub(crate) fn problems(
         locked_users(state, Role::Auditor),
         time_ahead(state, now),
         held_destructions(state, now),
+        no_deletion_policy(state).filter(|_| hsm.is_supervised()),
     ];
     found.into_iter().flatten().collect()
 }
@@ -143,6 +145,13 @@ fn held_destructions(state: &State, now: ClusterTime) -> Option<Problem> {
          right, `strongroom confirm-clock` releases it now"
     );
     Some(Problem::new(ProblemKind::DestructionHeld, message))
+}
+
+fn no_deletion_policy(state: &State) -> Option<Problem> {
+    let can_keep = state.phase() == Phase::Active && state.level() >= KEEPS_DELETED_KEYS;
+    let message = "a deleted key is destroyed at once: have an admin run `cloudhsm-cli cluster deletion-policy set --keep 7d`, or choose `--keep none`";
+    (can_keep && state.keep_deleted_seconds().is_none())
+        .then(|| Problem::new(ProblemKind::NoDeletionPolicy, message))
 }
 
 /// The first few names, and how many follow; `None` if there is none.

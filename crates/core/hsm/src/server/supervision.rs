@@ -4,6 +4,9 @@
 
 use prost::Message as _;
 use strongroom_crypto::SecretBytes;
+use strongroom_vault::level::KEEPS_DELETED_KEYS;
+use strongroom_vault::lifecycle::LifecycleCommand;
+use strongroom_vault::limits::KEEP_DELETED_SECONDS_DEFAULT;
 use strongroom_vault::{Action, Command, Principal, Replicator as _};
 use strongroom_wire::message::Request;
 use strongroom_wire::refusal::RefusalKind;
@@ -18,7 +21,7 @@ use crate::net::request_loop::MALFORMED_REQUEST;
 use crate::server::refusal::{AdminRefusal, AdminResult};
 use crate::service::propose;
 
-/// Sets the first admin's password.
+/// Sets the first admin's password, and a server's default for deleted keys.
 pub(super) fn activate(
     hsm: &Hsm,
     (member, service): (&Member, &ClientComponents),
@@ -27,6 +30,10 @@ pub(super) fn activate(
     let password = open(hsm, ADMIN_PASSWORD_INFO, &request.sealed_password)?;
     member.node.state().read().authorise(&Principal::System, &Action::Activate)?;
     let verifier = service.engine.verifier_for_supervisor(password.as_bytes())?;
+    if member.node.state().read().level() >= KEEPS_DELETED_KEYS {
+        let keep_seconds = KEEP_DELETED_SECONDS_DEFAULT;
+        propose(&*member.node, LifecycleCommand::SetDeletionPolicy { keep_seconds }.into())?;
+    }
     propose(&*member.node, Command::ActivateCluster { verifier })?;
     Ok(())
 }

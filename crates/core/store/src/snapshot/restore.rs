@@ -43,7 +43,7 @@ impl Store {
                 blobs += 1;
                 writer.insert(Table::Blobs, &id.0, &blob, header.index)
             })?;
-            if blobs != state.object_count() {
+            if blobs != state.stored_object_count() {
                 return Err(Error::Snapshot(
                     "the number of objects does not match the number of object records",
                 ));

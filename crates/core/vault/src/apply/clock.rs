@@ -34,13 +34,17 @@ impl State {
     }
 
     /// Derives all deadlines in running time from the present wall time.
+    ///
+    /// Deleted keys keep theirs: only the admins' quorum may end their period early.
     pub(super) fn trust_wall_time(&mut self) {
-        self.update_schedules(|state, record| {
-            record.ends_running_ms = state.running_deadline_ms(record.content.ends_ms);
-            for key in &mut record.keys {
-                key.ends_running_ms = state.running_deadline_ms(key.ends_ms);
-            }
-        });
+        self.update_schedules(Self::derive_running_deadlines);
+    }
+
+    pub(super) fn derive_running_deadlines(&self, record: &mut UserRecord) {
+        record.ends_running_ms = self.running_deadline_ms(record.content.ends_ms);
+        for key in &mut record.keys {
+            key.ends_running_ms = self.running_deadline_ms(key.ends_ms);
+        }
     }
 
     /// Moves a restored state to the wall time `now_ms`. The caller stores all records afterwards.
@@ -59,19 +63,18 @@ impl State {
     /// do that again. Imported material keeps its expiry, which a new period would revive.
     pub(super) fn restart_waiting_periods(&mut self) {
         let now_ms = self.progress.time_ms;
-        let postponed = |at_ms: u64, every_ms: u64| match at_ms {
-            1.. if at_ms <= now_ms => now_ms.saturating_add(every_ms.min(RESTORED_WAIT_MS)),
-            _ => at_ms,
-        };
-        self.update_schedules(|state, record| {
-            let content = &mut record.content;
-            content.rotate_at_ms = postponed(content.rotate_at_ms, content.rotate_every_ms);
-            if content.ends_ms != 0 {
-                content.ends_ms = content.ends_ms.max(now_ms.saturating_add(RESTORED_WAIT_MS));
-                record.ends_running_ms = state.running_deadline_ms(content.ends_ms);
-            }
-        });
-        self.update_rotations(postponed);
+        self.update_schedules(Self::restart_waiting_period);
+        self.update_rotations(|at_ms, every_ms| postponed(now_ms, at_ms, every_ms));
+        self.restart_retention_periods();
+    }
+
+    pub(super) fn restart_waiting_period(&self, record: &mut UserRecord) {
+        let (content, now_ms) = (&mut record.content, self.progress.time_ms);
+        content.rotate_at_ms = postponed(now_ms, content.rotate_at_ms, content.rotate_every_ms);
+        if content.ends_ms != 0 {
+            content.ends_ms = content.ends_ms.max(now_ms.saturating_add(RESTORED_WAIT_MS));
+            record.ends_running_ms = self.running_deadline_ms(content.ends_ms);
+        }
     }
 
     /// Nothing that was stamped by the wrong clock may wait for that time to come again.
@@ -93,6 +96,7 @@ impl State {
             self.changes.put(RecordKey::Client(client), codec::encode_client(&record));
         }
         self.set_rate_periods_back(now_ms);
+        self.set_retention_periods_back();
         let limited = |at_ms: u64, every_ms: u64| match every_ms {
             0 => at_ms,
             _ => at_ms.min(now_ms.saturating_add(every_ms)),
@@ -141,6 +145,14 @@ impl State {
         for (handle, rules) in changed.collect::<Vec<(Handle, _)>>() {
             self.put_rules(handle, rules);
         }
+    }
+}
+
+/// A rotation's time, put off if it is overdue.
+fn postponed(now_ms: u64, at_ms: u64, every_ms: u64) -> u64 {
+    match at_ms {
+        1.. if at_ms <= now_ms => now_ms.saturating_add(every_ms.min(RESTORED_WAIT_MS)),
+        _ => at_ms,
     }
 }
 

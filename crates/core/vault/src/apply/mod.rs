@@ -6,7 +6,10 @@
 mod audit;
 mod clock;
 mod cluster;
+mod deleted_users;
+mod deletion;
 mod departures;
+mod lifecycle;
 mod logins;
 mod members;
 mod mtls;
@@ -14,12 +17,14 @@ mod objects;
 mod ownership;
 mod password_rotation;
 mod policies;
+mod put_back;
 mod quorum;
 mod replicate;
 mod rules;
 mod secrets;
 mod security_domain;
 mod shares;
+mod transfer;
 mod trust;
 mod user_records;
 mod users;
@@ -28,7 +33,8 @@ use cryptoki_sys::CKR_GENERAL_ERROR;
 
 pub use self::ownership::OwnerId;
 use crate::codec::{self, RecordKey};
-use crate::level::{NEW_REFUSAL_TEXTS, RECHECKS_OWNER};
+use crate::level::{KEEPS_DELETED_KEYS, NEW_REFUSAL_TEXTS, RECHECKS_OWNER};
+use crate::lifecycle::KeyEvents;
 use crate::refusal::bad;
 use crate::state::{Reply, ReplyCache, RequestStatus};
 use crate::{
@@ -52,6 +58,7 @@ impl State {
         }
         self.progress.applied = index;
         self.changes = EntryChanges::default();
+        self.key_events = KeyEvents::default();
         let (stamp_ms, had_running_time) = (entry.time_ms, self.has_running_time());
         self.follow_stamp(stamp_ms);
         let result = self.apply_once(entry);
@@ -151,6 +158,7 @@ impl State {
             Command::RunSchedule { record, successor } => {
                 self.run_schedule(&who, record, successor)
             }
+            Command::Lifecycle(command) => self.execute_lifecycle(&who, *command),
             Command::Tick { running_ms } => self.tick(&who, running_ms),
             Command::ConfirmClock => self.confirm_clock(&who),
             Command::AcceptLoss => self.accept_loss(&who),
@@ -321,7 +329,8 @@ impl State {
     /// Stores an object's blob, and its metadata at version 1.
     fn insert_new(&mut self, handle: Handle, NewObject { id, owner, meta, blob }: NewObject) {
         self.changes.0.push(StateChange::PutBlob { id, blob });
-        self.put_object(Object { handle, id, owner, version: 1, meta });
+        let created_ms = if self.level() >= KEEPS_DELETED_KEYS { self.time_ms() } else { 0 };
+        self.put_object(Object { handle, id, owner, version: 1, created_ms, meta });
     }
 
     fn put_object(&mut self, object: Object) {
@@ -329,15 +338,27 @@ impl State {
         self.objects.put(object);
     }
 
+    /// Destroys an object for good.
     fn remove_object(&mut self, handle: Handle) {
-        if let Some(object) = self.objects.remove(handle) {
-            self.changes.delete(RecordKey::Object(handle));
-            self.changes.0.push(StateChange::DeleteBlob { id: object.id });
-            self.remove_access(handle);
-            self.remove_rules(handle);
-            self.remove_ledger(handle);
-            self.remove_tokens(|token| token.service.is_of_key() && token.key == handle);
+        if let Some(object) = self.unlist_object(handle) {
+            self.destroy_blob(&object);
         }
+    }
+
+    /// Takes an object out of all live tables, and leaves its blob.
+    fn unlist_object(&mut self, handle: Handle) -> Option<Object> {
+        let object = self.objects.remove(handle)?;
+        self.changes.delete(RecordKey::Object(handle));
+        self.remove_access(handle);
+        self.remove_rules(handle);
+        self.remove_ledger(handle);
+        self.remove_tokens(|token| token.service.is_of_key() && token.key == handle);
+        Some(object)
+    }
+
+    fn destroy_blob(&mut self, object: &Object) {
+        self.changes.0.push(StateChange::DeleteBlob { id: object.id });
+        self.key_events.destroyed.push(object.handle);
     }
 }
 

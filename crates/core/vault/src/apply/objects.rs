@@ -64,7 +64,7 @@ impl State {
     pub(super) fn destroy_object(&mut self, who: &Principal, handle: Handle) -> Reply {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.authorise(who, &Action::Destroy(object))?;
-        self.remove_object(handle);
+        self.delete_object(handle);
         Ok(Outcome::Done)
     }
 

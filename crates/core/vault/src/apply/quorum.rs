@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::users::{auditor_has_no_key, check_verifier};
 use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
-use crate::level::{AUDIT_POLICY_HAS_QUORUM, REPLICATION_HAS_QUORUM};
+use crate::level::{AUDIT_POLICY_HAS_QUORUM, KEEPS_DELETED_KEYS, REPLICATION_HAS_QUORUM};
 use crate::limits::{QUORUM_MAX, QUORUM_TOKENS_MAX};
 use crate::quorum::{
     self, Approval, Service, SignerChange, SignerKey, TOKEN_SECONDS_MAX, Token, is_signed,
@@ -95,6 +95,7 @@ impl State {
             Command::RotateKeys { keys } if !admin => {
                 return self.management_of(who, keys.first()?.0);
             }
+            Command::Lifecycle(command) => return self.lifecycle_service(who, command),
             Command::UseKey { handle, service } => return Some((*service, *handle)),
             // The cases that the guards above leave over.
             Command::ChangePassword { .. }
@@ -159,7 +160,11 @@ impl State {
     }
 
     /// The service for a change of a key by its owner; `None` if it is not by them.
-    fn management_of(&self, who: &Principal, handle: Handle) -> Option<(Service, Handle)> {
+    pub(super) fn management_of(
+        &self,
+        who: &Principal,
+        handle: Handle,
+    ) -> Option<(Service, Handle)> {
         let object = self.object(handle)?;
         self.owns(who, object).ok()?;
         let service = Service::KeyManagement;
@@ -167,7 +172,7 @@ impl State {
     }
 
     /// Checks an approval, and returns its token's number.
-    fn check_approval(
+    pub(super) fn check_approval(
         &self,
         who: &Principal,
         service: Service,
@@ -267,6 +272,11 @@ impl State {
                 if service == Service::KeyManagement {
                     self.owns(who, object)?;
                 }
+            }
+            // For the transfer of a key whose owner has left.
+            (Service::KeyManagement, Role::Admin) if self.level() >= KEEPS_DELETED_KEYS => {
+                let object = self.object(key).ok_or_else(Refusal::no_such_object)?;
+                self.authorise(who, &Action::See(object))?;
             }
             _ => return Err(prohibited("your role cannot generate tokens for this service")),
         }

@@ -1,14 +1,16 @@
 //! Keys and users of another cluster that has the same masking keys. The engine has opened them: only an
 //! HSM of such a cluster can have sealed them.
 
+use std::collections::BTreeSet;
+
 use super::{Reply, bad};
 use crate::attributes;
-use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX, SIGNER_KEY_BYTES_MAX};
+use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX, SIGNER_KEY_BYTES_MAX, VERSIONS_MAX};
 use crate::refusal::{failed, prohibited};
-use crate::rules::Rules;
+use crate::rules::{KeyVersion, Rules};
 use crate::{
-    Action, AttributeFlags, KeyPermissions, NewObject, Outcome, PasswordVerifier, Phase, Principal,
-    Refusal, Role, Signer, State, User, UserId,
+    Action, AttributeFlags, Handle, KeyPermissions, NewObject, Outcome, PasswordVerifier, Phase,
+    Principal, Refusal, Role, Signer, State, User, UserId,
 };
 
 impl State {
@@ -16,13 +18,90 @@ impl State {
     pub(super) fn insert_object(
         &mut self,
         who: &Principal,
-        object: NewObject,
+        mut object: NewObject,
         access: KeyPermissions,
         rules: Rules,
     ) -> Reply {
+        self.check_replica(who, &mut object, &access, &rules)?;
+        self.has_room_for([&object.meta].into_iter())?;
+        let handle = self.progress.next_handle;
+        self.progress.next_handle = self.handle_after(1)?;
+        self.insert_new(handle, object);
+        self.put_access(handle, access);
+        self.begin_rules(handle, rules);
+        Ok(Outcome::Created(vec![handle]))
+    }
+
+    /// The same for several versions of one key. The outcome has the newest one's handle.
+    pub(super) fn insert_versions(
+        &mut self,
+        who: &Principal,
+        existing: Option<(Handle, u32)>,
+        mut versions: Vec<(NewObject, KeyPermissions, Rules)>,
+    ) -> Reply {
+        let known = existing
+            .map(|(it, _)| self.object(it).ok_or_else(Refusal::no_such_object))
+            .transpose()?;
+        let mut kinds = BTreeSet::from_iter(known.map(|it| (it.owner, it.meta.class)));
+        let mut ids = BTreeSet::from_iter(known.map(|it| it.id));
+        for (object, access, rules) in &mut versions {
+            self.check_replica(who, object, access, &Rules { version: None, ..rules.clone() })?;
+            kinds.insert((object.owner, object.meta.class));
+            if !ids.insert(object.id) || rules.version.is_none_or(|it| it.number > 2 * VERSIONS_MAX)
+            {
+                return Err(bad("the replicated versions are malformed"));
+            }
+        }
+        if versions.is_empty() || kinds.len() > 1 {
+            return Err(bad(
+                "cannot replicate the versions: they must all have one owner, also in this cluster",
+            ));
+        }
+        self.has_room_for(versions.iter().map(|(object, ..)| &object.meta))?;
+        let next = self.handle_after(versions.len())?;
+        let start = std::mem::replace(&mut self.progress.next_handle, next);
+        let first = existing.map_or(start, |(key, _)| self.first_version(key));
+        if let Some((key, number)) =
+            existing.filter(|(key, _)| self.rules(*key).is_none_or(|it| it.version.is_none()))
+        {
+            // It was replicated alone, without its number.
+            let version = Some(KeyVersion {
+                first,
+                number: number.clamp(1, 2 * VERSIONS_MAX),
+                replaced: false,
+            });
+            self.put_rules(key, Rules { version, ..self.rules(key).cloned().unwrap_or_default() });
+        }
+        let mut numbered = Vec::with_capacity(versions.len());
+        for (handle, (object, access, mut rules)) in (start.0..).map(Handle).zip(versions) {
+            self.insert_new(handle, object);
+            self.put_access(handle, access);
+            if rules.policy.is_limited() {
+                self.open_ledger(handle);
+            }
+            rules.version.iter_mut().for_each(|version| version.first = first);
+            self.key_events.changed.push(handle);
+            numbered.push((handle, rules));
+        }
+        self.put_versions(numbered);
+        let named = self
+            .version_numbers(first)
+            .map(|(_, key)| key)
+            .find(|key| self.is_newest_version(*key));
+        Ok(Outcome::Created(vec![named.unwrap_or(Handle(next.0 - 1))]))
+    }
+
+    /// Checks a key that is to be inserted, and takes CKA_TRUSTED from it unless `who` is an admin.
+    fn check_replica(
+        &self,
+        who: &Principal,
+        NewObject { owner, meta, blob, id: _ }: &mut NewObject,
+        access: &KeyPermissions,
+        rules: &Rules,
+    ) -> Result<(), Refusal> {
         self.require_cloudhsm()?;
         self.in_phase(Phase::Active)?;
-        let NewObject { id, owner, mut meta, blob } = object;
+        let owner = *owner;
         let admin = who.role() == Some(Role::Admin);
         if who.user().is_none() {
             return Err(Refusal::not_logged_in());
@@ -46,8 +125,8 @@ impl State {
         if !admin {
             meta.flags.set(AttributeFlags::TRUSTED, false);
         }
-        attributes::check_new(&meta, self.personality())?;
-        if !meta.flags.contains(AttributeFlags::TOKEN) || !crate::rules::is_key(&meta) {
+        attributes::check_new(meta, self.personality())?;
+        if !meta.flags.contains(AttributeFlags::TOKEN) || !crate::rules::is_key(meta) {
             return Err(bad("only token keys can be replicated"));
         }
         if rules.over_limit().is_some() || rules.version.is_some() || rules.rotate_every_s != 0 {
@@ -55,14 +134,7 @@ impl State {
                 "cannot replicate a key with a rotation schedule, versions or invalid tags",
             ));
         }
-        super::check_blob(&blob)?;
-        self.has_room_for([&meta].into_iter())?;
-        let handle = self.progress.next_handle;
-        self.progress.next_handle = self.handle_after(1)?;
-        self.insert_new(handle, NewObject { id, owner, meta, blob });
-        self.put_access(handle, access);
-        self.begin_rules(handle, rules);
-        Ok(Outcome::Created(vec![handle]))
+        super::check_blob(blob)
     }
 
     /// A user with password and registered key, by an admin.

@@ -115,7 +115,7 @@ impl State {
         let version =
             before.version.unwrap_or(KeyVersion { first: old, number: 1, replaced: false });
         let mut rules = before.clone();
-        rules.version = Some(KeyVersion { number: version.number + 1, ..version });
+        rules.version = Some(KeyVersion { number: self.next_version(version.first), ..version });
         // The expiry date does not carry over.
         rules.policy.expires_ms = 0;
         rules.schedule(before.rotate_every_s, self.progress.time_ms);
@@ -192,18 +192,18 @@ impl State {
         wanted: u64,
     ) -> Reply {
         self.authorise(who, &crate::Action::Maintain)?;
+        if let Some(mut key) = self.deleted.holder(handle).cloned() {
+            // The key was deleted while an HSM had uses left. It must come back with its true count.
+            let objects = key.set.objects.iter_mut().filter(|it| it.object.handle == handle);
+            objects.flat_map(|it| &mut it.ledger).for_each(|it| it.take_back(returned, unused));
+            self.put_deleted(key);
+        }
         let policy = self.rules(handle).map(|rules| rules.policy.clone());
         let (Some(policy), Some(mut ledger)) = (policy, self.ledger(handle).cloned()) else {
             // Not limited any more, or gone: the caller looks again.
             return Ok(Outcome::Leased { uses: 0, until_ms: 0 });
         };
-        if let Some(UseLease { uses, period_ms }) = ledger.leases.remove(&returned) {
-            let unused = unused.min(uses);
-            ledger.leased = ledger.leased.saturating_sub(unused);
-            if period_ms == ledger.period_ms {
-                ledger.period_leased = ledger.period_leased.saturating_sub(unused);
-            }
-        }
+        ledger.take_back(returned, unused);
         let leased = self.lease(&policy, &mut ledger, wanted);
         self.put_ledger(handle, ledger);
         Ok(leased)
@@ -261,7 +261,7 @@ impl State {
     }
 
     /// Begins to count the uses of a key.
-    fn open_ledger(&mut self, handle: Handle) {
+    pub(super) fn open_ledger(&mut self, handle: Handle) {
         let ledger = UseLedger { since: self.progress.applied, ..UseLedger::default() };
         self.put_ledger(handle, ledger);
     }

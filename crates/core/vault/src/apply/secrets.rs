@@ -69,7 +69,7 @@ impl State {
         objects.iter().try_for_each(|(_, _, blob)| super::check_blob(blob))?;
         for (handle, id, blob) in objects {
             // The handle alone would do; the id makes sure that no blob lands under another object.
-            if self.object(handle).is_some_and(|object| object.id == id) {
+            if self.stored_object(handle).is_some_and(|object| object.id == id) {
                 self.changes.0.push(StateChange::PutBlob { id, blob });
             }
         }

@@ -138,12 +138,11 @@ impl State {
         Ok(())
     }
 
-    /// Ends a deleted user's shares.
+    /// Ends a removed user's shares. They are noted if the user is kept.
     pub(super) fn end_shares(&mut self, user: UserId) {
         for handle in self.shared_with(user).collect::<Vec<_>>() {
-            if let Some(mut access) = self.access(handle).cloned() {
-                access.shared.remove(&user);
-                self.put_access(handle, access);
+            if let Some(access) = self.access(handle).cloned() {
+                self.put_access(handle, self.with_present_users(access));
             }
         }
     }

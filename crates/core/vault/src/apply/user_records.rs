@@ -50,7 +50,7 @@ impl State {
         }
         for name in transaction.deletes {
             if let Some(id) = self.user_records.named(owner, &name).map(|record| record.id) {
-                self.remove_user_record(id);
+                self.delete_user_record(id);
             }
         }
         Ok(outcome(made))

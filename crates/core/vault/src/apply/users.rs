@@ -3,7 +3,7 @@
 use cryptoki_sys::CKR_PIN_INVALID;
 
 use super::{Reply, bad};
-use crate::level::HAS_AUDITORS;
+use crate::level::{HAS_AUDITORS, KEEPS_DELETED_KEYS};
 use crate::limits::{USER_NAME_CHARS_MAX, VERIFIER_BYTES_MAX};
 use crate::quorum::SignerKey;
 use crate::refusal::{failed, prohibited};
@@ -67,33 +67,43 @@ impl State {
         signer: Option<Signer>,
     ) -> Reply {
         let id = self.next_user()?;
-        self.put_user(User {
-            id,
-            name,
-            role,
-            verifier: Some(verifier),
-            failures: 0,
-            epoch: 1,
-            signer,
-            open_charges: Vec::new(),
-            previous: None,
-        });
+        self.put_user(User { signer, ..User::new(id, name, role, verifier) });
         Ok(Outcome::UserCreated(id))
     }
 
     pub(super) fn delete_user(&mut self, who: &Principal, name: &str, role: Role) -> Reply {
+        let id = self.check_user_deletion(who, name, role)?;
+        if self.objects.owned_by(id) > 0 {
+            return Err(prohibited(if self.level() >= KEEPS_DELETED_KEYS {
+                format!(
+                    "the user owns objects: give them to another user with --keys-to, or log in as {name} and delete them first"
+                )
+            } else {
+                format!("the user owns objects: log in as {name} and delete them first")
+            }));
+        }
+        self.check_logged_out(id, name)?;
+        self.finish_user_deletion(id);
+        Ok(Outcome::Done)
+    }
+
+    /// Checks that `who` may delete a user, and that the cluster can do without it.
+    pub(super) fn check_user_deletion(
+        &self,
+        who: &Principal,
+        name: &str,
+        role: Role,
+    ) -> Result<UserId, Refusal> {
         self.authorise(who, &Action::ManageUsers)?;
         let user = self.named(name, role)?;
-        let id = user.id;
         if role == Role::Admin && self.users.admins() == 1 {
             return Err(prohibited("cannot delete the last admin: create another one first"));
         }
         self.check_not_needed(user)?;
-        if self.objects.owned_by(id) > 0 {
-            return Err(prohibited(format!(
-                "the user owns objects: log in as {name} and delete them first"
-            )));
-        }
+        Ok(user.id)
+    }
+
+    pub(super) fn check_logged_out(&self, id: UserId, name: &str) -> Result<(), Refusal> {
         if let Some(binding) =
             self.logins().filter(|it| it.user == id).find_map(crate::Login::binding)
         {
@@ -107,10 +117,17 @@ impl State {
                 "the user is logged in: wait until {name} logs out, or change the password to force a logout"
             )));
         }
-        self.end_shares(id);
+        Ok(())
+    }
+
+    pub(super) fn finish_user_deletion(&mut self, id: UserId) {
+        self.keep_user(id);
         self.remove_user(id);
+        self.end_shares(id);
         self.withdraw_approvals(id);
-        Ok(Outcome::Done)
+        if self.owner_name(id).is_none() {
+            self.forget_transfer_party(id);
+        }
     }
 
     pub(super) fn change_password(
@@ -203,7 +220,7 @@ pub(super) fn auditor_has_no_key() -> Refusal {
 /// A name's stored form.
 ///
 /// CloudHSM: at most 31 characters, of which `_` is the only special one, in any case.
-fn canonical_name(name: &str) -> Result<String, Refusal> {
+pub(super) fn canonical_name(name: &str) -> Result<String, Refusal> {
     let valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     if name.is_empty() || name.len() > USER_NAME_CHARS_MAX || !name.bytes().all(valid) {
         return Err(bad("the user name must be 1 to 31 letters, digits or underscores"));

@@ -48,6 +48,10 @@ pub(crate) struct TopologyRecord {
     pub(crate) ownership: Vec<u8>,
     /// The last entry that the state has from each earlier fence. Empty below level 3.
     pub(crate) fence_ends: BTreeMap<u64, u64>,
+    /// See [`crate::State::keep_deleted_seconds`].
+    pub(crate) keep_deleted_seconds: Option<u64>,
+    /// See [`crate::State::is_transfer_party`].
+    pub(crate) transfer_parties: BTreeSet<UserId>,
 }
 
 pub(super) fn add_member_to(
@@ -233,6 +237,8 @@ pub(crate) fn encode_topology(topology: &TopologyRecord) -> Vec<u8> {
         lineage_history: topology.lineage_history.clone(),
         ownership: topology.ownership.clone(),
         fence_ends: topology.fence_ends.clone(),
+        keep_deleted_seconds: topology.keep_deleted_seconds,
+        transfer_parties: topology.transfer_parties.iter().map(|user| user.0).collect(),
     })
 }
 
@@ -267,6 +273,8 @@ pub(super) fn topology_from(value: &[u8]) -> Result<TopologyRecord, Error> {
         lineage_history: message.lineage_history,
         ownership: message.ownership,
         fence_ends: message.fence_ends,
+        keep_deleted_seconds: message.keep_deleted_seconds,
+        transfer_parties: message.transfer_parties.into_iter().map(UserId).collect(),
     })
 }
 

@@ -218,6 +218,10 @@ pub(super) struct Topology {
     pub(super) fence_ends: std::collections::BTreeMap<u64, u64>,
     #[prost(bytes = "vec", tag = "18")]
     pub(super) ownership: Vec<u8>,
+    #[prost(uint64, optional, tag = "19")]
+    pub(super) keep_deleted_seconds: Option<u64>,
+    #[prost(uint32, repeated, tag = "20")]
+    pub(super) transfer_parties: Vec<u32>,
 }
 
 /// 0: no limit of its own.

@@ -258,6 +258,7 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             let successor = successor.as_ref().map(new_object_to);
             To::RunSchedule(user_records::RunSchedule { record: record.0, successor })
         }
+        Command::Lifecycle(command) => To::Lifecycle(super::lifecycle::command_to(command)),
         Command::Tick { running_ms } => To::Tick(*running_ms),
         Command::ConfirmClock => To::ConfirmClock(messages::EmptyReply {}),
         Command::AcceptLoss => To::AcceptLoss(messages::EmptyReply {}),
@@ -469,7 +470,10 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
             returned: (LogIndex(lease.returned), lease.unused),
             wanted: lease.wanted,
         },
-        From::InsertObject(insert) => rules::insert_from(insert)?,
+        From::InsertObject(insert) => {
+            let (object, access, rules) = rules::insert_from(insert)?;
+            Command::InsertObject { object, access, rules: Box::new(rules) }
+        }
         From::InsertUser(insert) => {
             let user = insert.user.ok_or(Error::Malformed)?;
             Command::InsertUser {
@@ -484,6 +488,7 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
             record: Handle(run.record),
             successor: run.successor.map(new_object_from).transpose()?,
         },
+        From::Lifecycle(command) => super::lifecycle::command_from(command)?.into(),
         From::Tick(running_ms) => Command::Tick { running_ms },
         From::ConfirmClock(_) => Command::ConfirmClock,
         From::AcceptLoss(_) => Command::AcceptLoss,

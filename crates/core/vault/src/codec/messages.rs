@@ -24,7 +24,7 @@ pub(super) struct Entry {
     pub(super) login: u64,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222, 223, 224, 225, 226, 230, 231"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222, 223, 224, 225, 226, 230, 231, 232"
     )]
     pub(super) command: Option<Command>,
 }
@@ -162,6 +162,8 @@ pub(super) enum Command {
     OwnerSigned(OwnerSigned),
     #[prost(message, tag = "231")]
     ResetGatewayUser(ResetGatewayUser),
+    #[prost(message, tag = "232")]
+    Lifecycle(super::lifecycle::LifecycleMessage),
     #[prost(message, tag = "210")]
     RotatePassword(RotatePassword),
     #[prost(message, tag = "211")]
@@ -503,6 +505,8 @@ pub(super) struct ProgressMessage {
     pub(super) running_ms: u64,
     #[prost(uint64, tag = "7")]
     pub(super) last_change: u64,
+    #[prost(uint64, tag = "8")]
+    pub(super) displaced_keys: u64,
 }
 
 #[derive(PartialEq, Message)]
@@ -533,6 +537,8 @@ pub(super) struct Object {
     pub(super) version: u64,
     #[prost(message, optional, tag = "4")]
     pub(super) meta: Option<MetadataMessage>,
+    #[prost(uint64, tag = "5")]
+    pub(super) created_ms: u64,
 }
 
 #[derive(PartialEq, Message)]

@@ -37,11 +37,14 @@
 //! | 140 | id, 8 bytes | a crypto user's record |
 //! | 150 | id, 8 bytes | an issuer of tokens |
 //! | 151 | id, 8 bytes | a binding of a subject or a key to a user |
+//! | 160 | handle, 8 bytes | a deleted key, or a deleted record with its keys |
+//! | 161 | user, 4 bytes | a deleted user |
 
 mod audit;
 mod cluster;
 mod cluster_messages;
 mod entry;
+mod lifecycle;
 mod messages;
 mod meta;
 mod quorum;
@@ -54,8 +57,9 @@ mod tests;
 mod user_records;
 
 pub use entry::{decode_entry, encode_entry};
+pub use lifecycle::{decode_object_set, encode_object_set};
 pub use meta::{decode_meta, encode_meta};
-pub use records::{destroyed_object, is_session_record};
+pub use records::is_session_record;
 pub use reply::{decode_result, encode_result};
 pub use rules::{decode_rules, encode_rules};
 
@@ -64,6 +68,7 @@ pub(crate) use cluster::{
     TopologyRecord, encode_join_request, encode_member, encode_revoked, encode_sealed,
     encode_topology,
 };
+pub(crate) use lifecycle::{encode_deleted_key, encode_deleted_user};
 pub(crate) use quorum::{encode_access, encode_mtls, encode_quorum, encode_token};
 pub(crate) use records::{
     ClientRecord, ClusterRecord, ProgressRecord, RecordKey, encode_binding, encode_client,

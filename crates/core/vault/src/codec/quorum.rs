@@ -105,6 +105,8 @@ pub(super) struct AccessMessage {
     pub(super) manage_quorum: u32,
     #[prost(uint32, tag = "3")]
     pub(super) use_quorum: u32,
+    #[prost(uint32, repeated, tag = "4")]
+    pub(super) deleted_users: Vec<u32>,
 }
 
 #[derive(PartialEq, Message)]
@@ -164,24 +166,33 @@ struct MtlsMessage {
     enforced: bool,
 }
 
-pub(super) fn approved_to(approval: &Approval, command: &Command) -> ApprovedCommand {
+/// The message without its command.
+pub(super) fn approval_to(approval: &Approval) -> ApprovedCommand {
     let signatures = approval.signatures.iter();
     let signatures =
         signatures.map(|(name, bytes)| NamedBytes { name: name.clone(), bytes: bytes.clone() });
-    let command = Some(entry::command_to(command));
     ApprovedCommand {
         approval_data: approval.approval_data.clone(),
         signatures: signatures.collect(),
-        command: Some(Box::new(messages::Entry { command, ..messages::Entry::default() })),
+        command: None,
     }
 }
 
-pub(super) fn approved_from(message: ApprovedCommand) -> Result<Command, Error> {
-    let ApprovedCommand { approval_data, signatures, command } = message;
-    let command = command.ok_or(Error::Malformed)?.command.ok_or(Error::UnknownCommand)?;
-    let signatures = signatures.into_iter().map(|signed| (signed.name, signed.bytes)).collect();
+pub(super) fn approval_from(message: ApprovedCommand) -> Approval {
+    let signatures = message.signatures.into_iter().map(|it| (it.name, it.bytes)).collect();
+    Approval { approval_data: message.approval_data, signatures }
+}
+
+pub(super) fn approved_to(approval: &Approval, command: &Command) -> ApprovedCommand {
+    let entry = messages::Entry { command: Some(entry::command_to(command)), ..Default::default() };
+    ApprovedCommand { command: Some(Box::new(entry)), ..approval_to(approval) }
+}
+
+pub(super) fn approved_from(mut message: ApprovedCommand) -> Result<Command, Error> {
+    let command =
+        message.command.take().ok_or(Error::Malformed)?.command.ok_or(Error::UnknownCommand)?;
     Ok(Command::Approved {
-        approval: Approval { approval_data, signatures },
+        approval: approval_from(message),
         command: Box::new(entry::command_from(command)?),
     })
 }
@@ -282,6 +293,7 @@ pub(super) fn access_to(access: &KeyPermissions) -> AccessMessage {
         shared: access.shared.iter().map(|user| user.0).collect(),
         manage_quorum: access.manage_quorum,
         use_quorum: access.use_quorum,
+        deleted_users: access.deleted_users.iter().map(|user| user.0).collect(),
     }
 }
 
@@ -290,6 +302,7 @@ pub(super) fn access_from(message: AccessMessage) -> KeyPermissions {
         shared: message.shared.into_iter().map(UserId).collect(),
         manage_quorum: message.manage_quorum,
         use_quorum: message.use_quorum,
+        deleted_users: message.deleted_users.into_iter().map(UserId).collect(),
     }
 }
 

@@ -5,6 +5,7 @@ use super::cluster::{
     join_request_from, member_record_from, revoked_from, sealed_from, topology_from,
 };
 use super::entry::{personality_from, personality_to, sixteen, user_from, user_to};
+use super::lifecycle::{deleted_key_from, deleted_user_from};
 use super::security_domain::security_domain_from;
 use super::user_records::user_record_from;
 use super::{Error, decode_result, messages, meta, open_format, quorum, rules, seal_format};
@@ -15,7 +16,7 @@ use crate::limits::{
 use crate::trust::{LoginBinding, TokenIssuer};
 use crate::{
     ClientId, Fingerprint, Handle, LogIndex, Login, LoginId, NodeId, Object, ObjectId, Personality,
-    Phase, State, StateChange, User, UserId,
+    Phase, State, User, UserId,
 };
 
 /// A record's key.
@@ -45,6 +46,8 @@ pub(crate) enum RecordKey {
     UserRecord(Handle),
     Issuer(u64),
     Binding(u64),
+    DeletedKey(Handle),
+    DeletedUser(UserId),
 }
 
 impl RecordKey {
@@ -62,6 +65,8 @@ impl RecordKey {
             | Self::UserRecord(_)
             | Self::Issuer(_)
             | Self::Binding(_)
+            | Self::DeletedKey(_)
+            | Self::DeletedUser(_)
             | Self::SecurityDomain => true,
             Self::Progress
             | Self::Login(_)
@@ -108,17 +113,11 @@ impl RecordKey {
             Self::SecurityDomain => vec![130],
             Self::Issuer(id) => with_id(150, &id.to_be_bytes()),
             Self::Binding(id) => with_id(151, &id.to_be_bytes()),
+            Self::DeletedKey(id) => with_id(160, &id.0.to_be_bytes()),
+            Self::DeletedUser(id) => with_id(161, &id.0.to_be_bytes()),
             Self::UserRecord(id) => with_id(140, &id.0.to_be_bytes()),
         }
     }
-}
-
-/// The object that a change destroys, if it destroys one.
-#[must_use]
-pub fn destroyed_object(change: &StateChange) -> Option<Handle> {
-    let StateChange::Delete { key } = change else { return None };
-    let Ok(RecordKey::Object(handle)) = parse_key(key) else { return None };
-    Some(handle)
 }
 
 /// Whether a record belongs to running programs (a login, a quorum token, a remembered reply) and not to the token.
@@ -134,11 +133,12 @@ pub fn is_session_record(key: &[u8]) -> bool {
 fn parse_key(key: &[u8]) -> Result<RecordKey, Error> {
     let invalid = Error::Invalid("record key");
     let (&table, id) = key.split_first().ok_or(invalid)?;
+    let four = |id: &[u8]| id.try_into().map(u32::from_be_bytes).map_err(|_| invalid);
     let eight = |id: &[u8]| id.try_into().map(u64::from_be_bytes).map_err(|_| invalid);
     Ok(match table {
         0 if id.is_empty() => RecordKey::Progress,
         1 if id.is_empty() => RecordKey::Cluster,
-        2 => RecordKey::User(UserId(id.try_into().map(u32::from_be_bytes).map_err(|_| invalid)?)),
+        2 => RecordKey::User(UserId(four(id)?)),
         3 => RecordKey::Login(LoginId(eight(id)?)),
         4 => RecordKey::Object(Handle(eight(id)?)),
         5 => RecordKey::Client(ClientId::from_slice(id).ok_or(invalid)?),
@@ -157,7 +157,7 @@ fn parse_key(key: &[u8]) -> Result<RecordKey, Error> {
         40 => RecordKey::AuditHead(NodeId(eight(id)?)),
         41 if id.is_empty() => RecordKey::AuditPolicy,
         20 if id.is_empty() => RecordKey::Quorum,
-        21 => RecordKey::Token(id.try_into().map(u32::from_be_bytes).map_err(|_| invalid)?),
+        21 => RecordKey::Token(four(id)?),
         22 if id.is_empty() => RecordKey::Mtls,
         23 => RecordKey::Access(Handle(eight(id)?)),
         110 => RecordKey::Rules(Handle(eight(id)?)),
@@ -166,6 +166,8 @@ fn parse_key(key: &[u8]) -> Result<RecordKey, Error> {
         140 => RecordKey::UserRecord(Handle(eight(id)?)),
         150 => RecordKey::Issuer(eight(id)?),
         151 => RecordKey::Binding(eight(id)?),
+        160 => RecordKey::DeletedKey(Handle(eight(id)?)),
+        161 => RecordKey::DeletedUser(UserId(four(id)?)),
         _ => return Err(invalid),
     })
 }
@@ -181,6 +183,8 @@ pub(crate) struct ProgressRecord {
     pub(crate) next_node: NodeId,
     /// [`State::last_change`]; 0 below level 3.
     pub(crate) last_change: LogIndex,
+    /// [`State::displaced_key_count`].
+    pub(crate) displaced_keys: u64,
 }
 
 /// The cluster itself.
@@ -217,6 +221,7 @@ pub(crate) fn encode_progress(progress: &ProgressRecord) -> Vec<u8> {
         next_user: progress.next_user.0,
         next_node: progress.next_node.0,
         last_change: progress.last_change.0,
+        displaced_keys: progress.displaced_keys,
     })
 }
 
@@ -260,6 +265,7 @@ pub(crate) fn encode_object(object: &Object) -> Vec<u8> {
         id: object.id.0.to_vec(),
         owner: object.owner.0,
         version: object.version,
+        created_ms: object.created_ms,
         meta: Some(meta::to_message(&object.meta)),
     })
 }
@@ -286,6 +292,7 @@ pub(crate) fn load_record(state: &mut State, key: &[u8], value: &[u8]) -> Result
                 next_user: UserId(message.next_user),
                 next_node: NodeId(message.next_node),
                 last_change: LogIndex(message.last_change),
+                displaced_keys: message.displaced_keys,
             };
         }
         RecordKey::Cluster => state.cluster = Some(cluster_from(value)?),
@@ -304,15 +311,10 @@ pub(crate) fn load_record(state: &mut State, key: &[u8], value: &[u8]) -> Result
                 .logins
                 .insert(id, Login { id, user: UserId(user), epoch, client_key, seen_ms, verified });
         }
-        RecordKey::Object(handle) => {
-            let message: messages::Object = open_format(value, RECORD_BYTES_MAX)?;
-            state.objects.load(Box::new(Object {
-                handle,
-                id: ObjectId::from_slice(&message.id).ok_or(Error::Invalid("object id"))?,
-                owner: UserId(message.owner),
-                version: message.version,
-                meta: meta::from_checked_message(message.meta.ok_or(Error::Malformed)?)?,
-            }));
+        RecordKey::Object(handle) => state.objects.load(Box::new(object_from(handle, value)?)),
+        RecordKey::DeletedKey(id) => state.deleted.put(deleted_key_from(id, value)?, value.len()),
+        RecordKey::DeletedUser(id) => {
+            _ = state.deleted.users.insert(id, deleted_user_from(id, value)?)
         }
         RecordKey::Client(client) => state.replies.load_client(client, client_from(value)?),
         RecordKey::Reply(client, sequence) => {
@@ -358,6 +360,18 @@ pub(crate) fn load_record(state: &mut State, key: &[u8], value: &[u8]) -> Result
         RecordKey::UserRecord(id) => state.user_records.put(user_record_from(id, value)?),
     }
     Ok(())
+}
+
+pub(super) fn object_from(handle: Handle, value: &[u8]) -> Result<Object, Error> {
+    let message: messages::Object = open_format(value, RECORD_BYTES_MAX)?;
+    Ok(Object {
+        handle,
+        id: ObjectId::from_slice(&message.id).ok_or(Error::Invalid("object id"))?,
+        owner: UserId(message.owner),
+        version: message.version,
+        created_ms: message.created_ms,
+        meta: meta::from_checked_message(message.meta.ok_or(Error::Malformed)?)?,
+    })
 }
 
 fn cluster_from(value: &[u8]) -> Result<ClusterRecord, Error> {

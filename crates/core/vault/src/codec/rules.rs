@@ -265,13 +265,14 @@ pub(super) fn insert_to(
     }
 }
 
-pub(super) fn insert_from(message: InsertObject) -> Result<Command, Error> {
-    let rules = message.rules.ok_or(Error::Malformed)?;
-    Ok(Command::InsertObject {
-        object: super::entry::new_object_from(message.object.ok_or(Error::Malformed)?)?,
-        access: quorum::access_from(message.access.ok_or(Error::Malformed)?),
-        rules: Box::new(rules_from_message(rules)?),
-    })
+pub(super) fn insert_from(
+    message: InsertObject,
+) -> Result<(crate::NewObject, crate::KeyPermissions, Rules), Error> {
+    Ok((
+        super::entry::new_object_from(message.object.ok_or(Error::Malformed)?)?,
+        quorum::access_from(message.access.ok_or(Error::Malformed)?),
+        rules_from_message(message.rules.ok_or(Error::Malformed)?)?,
+    ))
 }
 
 /// Encodes a key's rules deterministically.

@@ -81,6 +81,8 @@ impl Default for TopologyRecord {
             ownership: Vec::new(),
             lineage_history: Vec::new(),
             fence_ends: BTreeMap::new(),
+            keep_deleted_seconds: None,
+            transfer_parties: BTreeSet::new(),
         }
     }
 }

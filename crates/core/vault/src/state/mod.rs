@@ -4,6 +4,7 @@
 //! and [`State::load`] builds it again from them.
 
 mod audit;
+mod deleted;
 mod members;
 mod objects;
 mod quorum;
@@ -15,6 +16,7 @@ mod user_records;
 mod users;
 
 pub(crate) use audit::AuditState;
+pub(crate) use deleted::DeletedTable;
 pub(crate) use members::MemberTable;
 pub(crate) use objects::{ObjectTable, SearchStep};
 pub(crate) use quorum::{MtlsRecord, PermissionTable, QuorumRecord, QuorumState};
@@ -24,14 +26,15 @@ pub(crate) use rules::RuleTable;
 pub(crate) use user_records::UserRecords;
 pub(crate) use users::UserTable;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use cryptoki_sys::CKA_CLASS;
+use cryptoki_sys::{CKA_CLASS, CKA_ID, CKA_LABEL};
 
 use crate::apply::EntryChanges;
 use crate::attributes::Attribute;
 use crate::codec::{ClusterRecord, ProgressRecord, TopologyRecord};
+use crate::lifecycle::KeyEvents;
 use crate::rules::selects_version;
 use crate::{
     ClientId, Handle, LogIndex, Login, LoginId, NodeId, Object, Outcome, Principal, Refusal,
@@ -100,6 +103,7 @@ pub struct State {
     pub(crate) accesses: PermissionTable,
     pub(crate) rule_table: RuleTable,
     pub(crate) user_records: UserRecords,
+    pub(crate) deleted: DeletedTable,
     /// `None` until a trust anchor was registered.
     pub(crate) mtls: Option<MtlsRecord>,
     pub(crate) security_domain: Option<SecurityDomain>,
@@ -108,6 +112,8 @@ pub struct State {
     pub(crate) last_change: LogIndex,
     /// What the entry that is being applied has changed so far. Empty between entries.
     pub(crate) changes: EntryChanges,
+    /// Of the last entry; only in memory.
+    pub(crate) key_events: KeyEvents,
 }
 
 impl State {
@@ -284,6 +290,55 @@ impl State {
         (found, None)
     }
 
+    /// A live key that the owner of `key` would find beside it, with the attribute that both have.
+    pub(crate) fn duplicate_of(
+        &self,
+        key: &crate::CompleteObject,
+    ) -> Option<(Handle, &'static str)> {
+        if key.rules.version.is_some_and(|version| version.replaced) {
+            return None;
+        }
+        let is_version = |other| self.first_version(other) == key.first_version();
+        self.find_duplicate(key.object.owner, [&key.object].into_iter(), is_version)
+    }
+
+    /// A live key of `user`, or one shared with it, that has the class and the label or id of one of `keys`.
+    pub(crate) fn find_duplicate<'a>(
+        &self,
+        user: UserId,
+        keys: impl Iterator<Item = &'a Object>,
+        is_excepted: impl Fn(Handle) -> bool,
+    ) -> Option<(Handle, &'static str)> {
+        let names = keys.flat_map(|Object { meta, .. }| {
+            [
+                (CKA_LABEL, "label", meta.class, &meta.label),
+                (CKA_ID, "id", meta.class, &meta.cka_id),
+            ]
+        });
+        let is_rival = |other: &&Object| {
+            self.is_user_of(user, other) && !self.is_replaced(other) && !is_excepted(other.handle)
+        };
+        // Each name once, since many keys may have the same.
+        let names = BTreeSet::from_iter(names.filter(|(.., value)| !value.is_empty()));
+        names.into_iter().find_map(|(kind, name, class, value)| {
+            let template =
+                [Attribute::number(CKA_CLASS, class), Attribute::new(kind, value.clone())];
+            let mut found = self.objects.looks(&template, Handle(0)).filter_map(object_of);
+            Some((found.find(is_rival)?.handle, name))
+        })
+    }
+
+    /// Whether a user owns a key, or it is shared with that user.
+    pub(crate) fn is_user_of(&self, user: UserId, key: &Object) -> bool {
+        key.owner == user || self.access(key.handle).is_some_and(|it| it.shared.contains(&user))
+    }
+
+    /// What the last entry has done to keys.
+    #[must_use]
+    pub fn key_events(&self) -> &KeyEvents {
+        &self.key_events
+    }
+
     /// Whether `who` sees an object that matches a template, and if so, whether the body decides.
     fn fits(&self, who: &Principal, object: &Object, template: &[Attribute]) -> Option<bool> {
         if self.is_replaced(object) && !selects_version(template) {
@@ -329,6 +384,7 @@ impl Default for ProgressRecord {
             next_user: State::FIRST_USER,
             next_node: State::FIRST_NODE,
             last_change: LogIndex(0),
+            displaced_keys: 0,
         }
     }
 }

@@ -272,7 +272,7 @@ mod tests {
 
     fn object(handle: u64, meta: ObjectMetadata) -> Object {
         let id = ObjectId([0; 16]);
-        Object { handle: Handle(handle), id, owner: UserId(3), version: 1, meta }
+        Object { handle: Handle(handle), id, owner: UserId(3), version: 1, created_ms: 0, meta }
     }
 
     /// All that a template wants, by looking at every object.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use crate::quorum::{self, QuorumValues, Service, Token, TokenTimeouts};
-use crate::rules::{KeyPolicy, Rules};
+use crate::rules::Rules;
 use crate::{Handle, KeyPermissions, UserId};
 
 /// Quorum values, token lifetimes, and the number of the next one.
@@ -129,9 +129,8 @@ impl State {
     /// Whether this key has a quorum or a policy.
     #[must_use]
     pub fn is_guarded(&self, key: Handle) -> bool {
-        let is_limited = |rules: &Rules| rules.policy != KeyPolicy::default();
         [Service::KeyUsage, Service::KeyManagement].iter().any(|by| self.needs_quorum(*by, key))
-            || self.rules(key).is_some_and(is_limited)
+            || self.rules(key).is_some_and(Rules::has_policy)
     }
 
     /// The bytes that a token's approvers sign; `None` if its user is gone.
@@ -156,6 +155,12 @@ impl State {
     /// The keys that are shared with a user, by handle.
     pub fn shared_with(&self, user: UserId) -> impl Iterator<Item = Handle> {
         self.accesses.shared_with(user)
+    }
+
+    /// Whether a user has ever given or received a key by a transfer.
+    #[must_use]
+    pub fn is_transfer_party(&self, user: UserId) -> bool {
+        self.topology.as_ref().is_some_and(|topology| topology.transfer_parties.contains(&user))
     }
 
     /// Trust anchors of client certificates: number and PEM.

@@ -75,6 +75,14 @@ impl State {
             known(record.owner) && record.id < next_handle && !self.user_records.is_orphan(record)
         });
         check(belong, "users' records")?;
+        let mut deleted = self.deleted.iter().flat_map(|key| key.set.handles());
+        let is_apart = deleted.all(|part| {
+            part < next_handle
+                && self.object(part).is_none()
+                && self.user_records.get(part).is_none()
+        });
+        check(is_apart, "deleted keys")?;
+        check(self.deleted_users().all(|it| it.id < next_user && !known(it.id)), "deleted users")?;
         let empty = self.users.len() == 0
             && self.quorum.record.is_none()
             && self.mtls.is_none()
@@ -136,6 +144,7 @@ impl State {
             .chain(of_users)
             .chain(issuers)
             .chain(bindings)
+            .chain(self.deleted_records())
             .map(|(key, value)| (key.to_bytes(), value))
     }
 
@@ -170,6 +179,17 @@ impl State {
         let accesses = accesses
             .map(|(handle, access)| (RecordKey::Access(handle), codec::encode_access(access)));
         quorum.chain(tokens).chain(mtls).chain(accesses)
+    }
+
+    fn deleted_records(&self) -> impl Iterator<Item = (RecordKey, Vec<u8>)> {
+        let keys = self
+            .deleted
+            .iter()
+            .map(|it| (RecordKey::DeletedKey(it.id), codec::encode_deleted_key(it)));
+        keys.chain(
+            self.deleted_users()
+                .map(|it| (RecordKey::DeletedUser(it.id), codec::encode_deleted_user(it))),
+        )
     }
 
     /// The records of key rules, in the order of their tables.

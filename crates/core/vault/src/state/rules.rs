@@ -106,6 +106,27 @@ impl State {
         of_key.into_iter().flatten().map(|(_, &other)| other).filter(move |other| *other != handle)
     }
 
+    /// The handle that a key's first version has, or had.
+    pub(crate) fn first_version(&self, handle: Handle) -> Handle {
+        self.rules(handle).and_then(|rules| rules.version).map_or(handle, |version| version.first)
+    }
+
+    /// The numbers and handles of a key's live versions, oldest first. The first may never have been rotated.
+    pub(crate) fn version_numbers(&self, first: Handle) -> impl Iterator<Item = (u32, Handle)> {
+        let is_unnumbered =
+            self.object(first).is_some() && self.rules(first).is_none_or(|it| it.version.is_none());
+        let numbered = self.rule_table.versions.range((first, 0)..=(first, u32::MAX));
+        is_unnumbered
+            .then_some((1, first))
+            .into_iter()
+            .chain(numbered.map(|(&(_, number), &it)| (number, it)))
+    }
+
+    /// A number above those of a key's live versions.
+    pub(crate) fn next_version(&self, first: Handle) -> u32 {
+        self.version_numbers(first).last().map_or(1, |(number, _)| number.saturating_add(1))
+    }
+
     /// The key whose next version has been due for the longest time.
     #[must_use]
     pub fn due_rotation(&self, now_ms: u64) -> Option<Handle> {

@@ -7,7 +7,7 @@ use crate::clock::ClusterTime;
 use crate::level::HAS_USER_RECORDS;
 use crate::refusal::prohibited;
 use crate::user_records::{CKR_RECORD_CHANGED, UserRecord};
-use crate::{Action, Handle, LogIndex, Principal, Refusal, State, UserId};
+use crate::{Action, Handle, LogIndex, Object, Principal, Refusal, State, UserId};
 
 type NameIndex = BTreeMap<String, Handle>;
 
@@ -168,6 +168,13 @@ impl State {
     #[must_use]
     pub fn due_record(&self, now: ClusterTime) -> Option<&UserRecord> {
         self.user_records.due_by(now.wall_ms).find(|record| record.is_due(now))
+    }
+
+    /// Whether a record holds this key.
+    #[must_use]
+    pub fn is_held(&self, key: &Object) -> bool {
+        let mut held = self.user_records(key.owner, "", "").flat_map(|record| &record.keys);
+        held.any(|it| it.handle == key.handle)
     }
 
     /// Checks that no record has disabled this key.

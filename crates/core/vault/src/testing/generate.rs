@@ -6,6 +6,7 @@ use proptest::prelude::*;
 
 use super::members::{member, witness};
 use super::verifier;
+use crate::lifecycle::{LifecycleCommand, NewOwner};
 use crate::quorum::{Approval, Service, SignerChange, SignerKey};
 use crate::rules::{Network, RateLimit, Rules, RulesChange};
 use crate::{
@@ -159,6 +160,7 @@ fn command() -> impl Strategy<Value = Command> {
             .prop_map(|logins| Command::SeeLogins { logins }),
         4 => fixture(),
         4 => rules(),
+        5 => lifecycle().prop_map(Command::from),
         1 => user_epoch().prop_map(|(user, epoch)| Command::RefundLogin { user, epoch }),
         1 => vec((0..64_u64).prop_map(LoginId), 0..2)
             .prop_map(|logins| Command::CloseLogins { logins }),
@@ -321,6 +323,33 @@ fn rules() -> impl Strategy<Value = Command> {
     ]
 }
 
+fn lifecycle() -> impl Strategy<Value = LifecycleCommand> {
+    let keys = || vec(handle(), 0..3);
+    let to = || {
+        (name(), any::<bool>()).prop_map(|(name, allow_duplicates)| NewOwner {
+            name,
+            approvals: Vec::new(),
+            allow_duplicates,
+        })
+    };
+    prop_oneof![
+        (0..3_u64).prop_map(|keep_seconds| LifecycleCommand::SetDeletionPolicy { keep_seconds }),
+        (keys(), any::<bool>()).prop_map(|(keys, allow_duplicates)| LifecycleCommand::Undelete {
+            keys,
+            allow_duplicates
+        }),
+        keys().prop_map(|keys| LifecycleCommand::Purge { keys }),
+        Just(LifecycleCommand::Expire),
+        (name(), role(), name()).prop_map(|(name, role, new_name)| {
+            LifecycleCommand::UndeleteUser { name, role, new_name, verifier: verifier("a") }
+        }),
+        (keys(), to()).prop_map(|(keys, to)| LifecycleCommand::Transfer { keys, to }),
+        (name(), role(), to()).prop_map(|(name, role, to)| {
+            LifecycleCommand::TransferAndDeleteUser { name, role, to }
+        }),
+    ]
+}
+
 fn service() -> impl Strategy<Value = Service> {
     prop::sample::select(Service::ALL.to_vec())
 }
@@ -341,7 +370,12 @@ fn fixture() -> impl Strategy<Value = Command> {
         (signer_key(), any::<bool>()).prop_map(|(key, mfa)| SignerChange::Register { key, mfa });
     let change = prop_oneof![signer, any::<bool>().prop_map(|mfa| SignerChange::Drop { mfa })];
     let access = (btree_set((0..6_u32).prop_map(UserId), 0..3), 0..4_u32, 0..4_u32).prop_map(
-        |(shared, manage_quorum, use_quorum)| KeyPermissions { shared, manage_quorum, use_quorum },
+        |(shared, manage_quorum, use_quorum)| KeyPermissions {
+            shared,
+            manage_quorum,
+            use_quorum,
+            ..KeyPermissions::default()
+        },
     );
     let plain = prop_oneof![
         (handle(), service()).prop_map(|(handle, service)| Command::UseKey { handle, service }),

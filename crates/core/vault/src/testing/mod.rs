@@ -1,5 +1,6 @@
 //! Shared test code: a vault with its store, driven by value; and the tests that look at the whole of it.
 
+mod deletion;
 pub(crate) mod generate;
 pub(crate) mod members;
 mod misuse;
@@ -157,7 +158,7 @@ impl TestVault {
     pub(crate) fn check(&self) {
         let records: BTreeMap<_, _> = self.state.records().collect();
         assert_eq!(self.records, records);
-        let objects = self.state.objects.iter().map(|object| object.id).collect();
+        let objects = self.state.stored_objects_after(Handle(0)).map(|object| object.id).collect();
         assert_eq!(self.blobs, objects);
         let mut loaded = State::new();
         for (key, value) in &self.records {

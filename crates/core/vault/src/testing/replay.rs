@@ -10,18 +10,24 @@ use super::{TestVault, verifier};
 use crate::{Actor, Command, Entry, LoginId, Personality, Role, UserId};
 
 /// Random entries, mostly by actors that are logged in, after a set-up that makes them matter.
-fn log() -> impl Strategy<Value = (Personality, Vec<Entry>)> {
+fn log() -> impl Strategy<Value = ((Personality, bool), Vec<Entry>)> {
     let personality = prop_oneof![Just(Personality::CloudHsm), Just(Personality::Token)];
-    (personality, vec(entry(), 0..120))
+    ((personality, any::<bool>()), vec(entry(), 0..120))
 }
 
-fn vault(personality: Personality) -> TestVault {
+fn vault((personality, is_raised): (Personality, bool)) -> TestVault {
     match personality {
         Personality::Token | Personality::SoftHsm2 => TestVault::token().0,
         Personality::CloudHsm => {
             let mut vault = TestVault::cloudhsm();
-            vault.crypto_user("alice");
-            vault.admin();
+            let alice = vault.crypto_user("alice");
+            let admin = vault.admin();
+            if is_raised {
+                super::deletion::keep_for(&mut vault, admin, 60);
+                for _ in 0..4 {
+                    vault.object(alice, super::aes(personality));
+                }
+            }
             vault
         }
     }
@@ -79,8 +85,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases()))]
 
     #[test]
-    fn the_records_of_all_changes_make_the_same_state((personality, entries) in log()) {
-        let mut vault = vault(personality);
+    fn the_records_of_all_changes_make_the_same_state((start, entries) in log()) {
+        let mut vault = vault(start);
         for entry in entries {
             let entry = aimed(&vault, entry);
             let _ = vault.apply_entry(entry);
@@ -89,8 +95,8 @@ proptest! {
     }
 
     #[test]
-    fn the_same_log_gives_the_same_state_and_results((personality, entries) in log()) {
-        let (mut one, mut two) = (vault(personality), vault(personality));
+    fn the_same_log_gives_the_same_state_and_results((start, entries) in log()) {
+        let (mut one, mut two) = (vault(start), vault(start));
         for entry in entries {
             let entry = aimed(&one, entry);
             prop_assert_eq!(one.apply_entry(entry.clone()), two.apply_entry(entry));
@@ -108,8 +114,8 @@ proptest! {
     }
 
     #[test]
-    fn time_handles_and_numbers_never_go_back((personality, entries) in log()) {
-        let mut vault = vault(personality);
+    fn time_handles_and_numbers_never_go_back((start, entries) in log()) {
+        let mut vault = vault(start);
         let mut before = vault.state.progress;
         for entry in entries {
             let entry = aimed(&vault, entry);
@@ -127,8 +133,8 @@ proptest! {
     }
 
     #[test]
-    fn a_revoked_device_stays_out_and_epochs_never_go_back((personality, entries) in log()) {
-        let mut vault = vault(personality);
+    fn a_revoked_device_stays_out_and_epochs_never_go_back((start, entries) in log()) {
+        let mut vault = vault(start);
         let marks = |state: &crate::State| {
             [
                 state.secrets_epoch(),
@@ -165,8 +171,8 @@ proptest! {
     }
 
     #[test]
-    fn a_cluster_in_use_always_has_an_admin((personality, entries) in log()) {
-        let mut vault = vault(personality);
+    fn a_cluster_in_use_always_has_an_admin((start, entries) in log()) {
+        let mut vault = vault(start);
         for entry in entries {
             let entry = aimed(&vault, entry);
             let _ = vault.apply_entry(entry);

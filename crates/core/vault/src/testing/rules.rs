@@ -28,7 +28,7 @@ fn next(vault: &TestVault, handle: Handle, mark: u8) -> (Handle, NewObject) {
     (handle, NewObject { id, owner: object.owner, meta, blob: vec![mark] })
 }
 
-fn rotate(vault: &mut TestVault, actor: Actor, handle: Handle, mark: u8) -> Handle {
+pub(super) fn rotate(vault: &mut TestVault, actor: Actor, handle: Handle, mark: u8) -> Handle {
     let keys = vec![next(vault, handle, mark)];
     match vault.must(actor, Command::RotateKeys { keys }) {
         Outcome::Created(made) => made[0],

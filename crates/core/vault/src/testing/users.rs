@@ -161,7 +161,8 @@ impl TestUsers {
             meta: aes(Personality::CloudHsm),
             blob: vec![1],
         };
-        let access = KeyPermissions { shared, manage_quorum, use_quorum };
+        let access =
+            KeyPermissions { shared, manage_quorum, use_quorum, ..KeyPermissions::default() };
         let create = Command::CreateShared { objects: vec![object], access };
         match self.apply("alice", create)? {
             Outcome::Created(handles) => Ok(handles[0]),

@@ -53,7 +53,8 @@ pub struct Record<T: RecordValue> {
 }
 
 impl<T: RecordValue> Record<T> {
-    fn decode(
+    /// Decodes a record as an HSM has sent it.
+    pub fn decode(
         UserRecord { name, version, content, keys }: UserRecord,
     ) -> Result<Self, ClusterError> {
         let mut content = content.unwrap_or_default();

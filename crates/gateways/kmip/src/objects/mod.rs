@@ -108,7 +108,7 @@ impl ManagedObject {
         })
     }
 
-    fn decode(record: &Record<StoredObject>) -> Result<Self> {
+    pub(crate) fn decode(record: &Record<StoredObject>) -> Result<Self> {
         let attribute = |StoredAttribute { name, index, value }: &StoredAttribute| {
             let item = ttlv::decode(value)?
                 .pop()

@@ -117,6 +117,14 @@ fn changes(summary: &LogSummary) -> ReportSection {
                 .filter(|name| !name.is_empty())
                 .cloned(),
         );
+        let others = change.kept.iter().filter(|handle| !change.handles.contains(handle));
+        about.extend(others.map(|handle| format!("deleted {}", key(handle))));
+        about.extend(
+            (change.kept_until_ms > 0)
+                .then(|| format!("kept until {}", time(change.kept_until_ms))),
+        );
+        about.extend((!change.new_owner.is_empty()).then(|| format!("to {}", change.new_owner)));
+        about.extend(change.keep_deleted_seconds.map(|seconds| format!("keep {seconds} s")));
         if let Some(workload) = &change.workload {
             let parts = [
                 ("issuer ", &workload.issuer_name),

@@ -122,7 +122,7 @@ impl CopySettings {
         ));
         progress.line(format_args!(
             "    STRONGROOM_CONFIG={} cloudhsm-cli key replicate --filter attr.label=LABEL --source-cluster-id {id} \
-             --destination-cluster-id {target_id}",
+             --all-versions --destination-cluster-id {target_id}",
             shell_quote(&path.to_string_lossy())
         ));
         Ok(())

@@ -9,8 +9,8 @@ use std::time::Duration;
 use strongroom_crypto::SecretBytes;
 use strongroom_wire::admin::AdminOperation;
 use strongroom_wire::backup::{
-    BackupContents, BackupPart, DomainKey, GiveBackupPart, GiveShare, MakeBackup, NextBackupPart,
-    ShareStanding, SuccessorOptions,
+    BackupContents, BackupPart, DomainKey, GiveBackupPart, GiveShare, KeySearch, MakeBackup,
+    NextBackupPart, ShareStanding, SuccessorOptions,
 };
 use strongroom_wire::supervision::BACKUP_FILE_KEY_INFO;
 
@@ -31,6 +31,8 @@ pub struct BackupTransfer<'a> {
     pub file_key: Option<&'a SecretBytes>,
     /// For a restore on a server.
     pub successor: Option<SuccessorOptions>,
+    /// Keys for a server's HSM to look for.
+    pub search: Option<KeySearch>,
 }
 
 impl AdminClient {
@@ -85,6 +87,7 @@ impl AdminClient {
             let mut given = GiveBackupPart {
                 part: Some(part),
                 restore: transfer.restore,
+                search: transfer.search.clone(),
                 ..GiveBackupPart::default()
             };
             if last {

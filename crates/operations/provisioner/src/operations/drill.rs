@@ -78,11 +78,13 @@ fn restore_and_compare(
     let age = backup_age(&backup);
     progress.step(format_args!("{}: {age} old", file.display()));
 
-    let owner = strongroom_pki::Certificate::from_der(&backup.trust_anchor).ok();
-    let kit = kit.map(|kit| owner.and_then(|owner| kit.kit_of(&owner)).unwrap_or(kit));
+    let kit = kit.map(|kit| kit_of_backup(kit, &backup));
     let file_key = kit.map(|kit| kit_file_key(kit, file)).transpose()?;
-    let transfer =
-        |restore| BackupTransfer { restore, file_key: file_key.as_ref(), successor: None };
+    let transfer = |restore| BackupTransfer {
+        restore,
+        file_key: file_key.as_ref(),
+        ..BackupTransfer::default()
+    };
     let temporary = TemporaryCluster::new(cluster_dir, &description)?;
     let contents = temporary.restore(file, &transfer(true))?;
     if let Some(kit) = kit {
@@ -132,7 +134,18 @@ fn restore_and_compare(
     Ok(())
 }
 
-fn kit_file_key(kit: &RecoveryKit, file: &Path) -> Result<SecretBytes> {
+/// The predecessor of `kit` that a backup was made under, or else `kit` itself.
+#[must_use]
+pub fn kit_of_backup<'a>(kit: &'a RecoveryKit, backup: &BackupDescription) -> &'a RecoveryKit {
+    let owner = strongroom_pki::Certificate::from_der(&backup.trust_anchor).ok();
+    owner.and_then(|owner| kit.kit_of(&owner)).unwrap_or(kit)
+}
+
+/// Opens a backup file's key.
+///
+/// # Errors
+/// If it is not sealed to this kit.
+pub fn kit_file_key(kit: &RecoveryKit, file: &Path) -> Result<SecretBytes> {
     let key = open_backup_file_key(file, kit.backup_key()).map_err(Error::file(file))?;
     key.ok_or_else(|| {
         Error::file(file)(

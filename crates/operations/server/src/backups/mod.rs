@@ -96,11 +96,25 @@ impl<'a> ClusterBackups<'a> {
         }
     }
 
+    /// The backups of this cluster, its predecessors and its other branches, by name.
+    pub(crate) fn list_all_lineages(&self) -> Result<Vec<StoredBackup>> {
+        let mut listed = Vec::from_iter(
+            self.files_of_all_lineages()?
+                .iter()
+                .map(|(name, bytes)| self.store.describe(name, *bytes)),
+        );
+        listed.sort();
+        Ok(listed)
+    }
+
+    fn files_of_all_lineages(&self) -> Result<Vec<(BackupName, u64)>> {
+        Ok([self.store.list(BackupKind::Scheduled, "")?, self.store.list(BackupKind::Change, "")?]
+            .concat())
+    }
+
     /// The servers in the newest backup of each lineage.
     pub(crate) fn servers_of_all_lineages(&self) -> Result<Vec<String>> {
-        let mut files =
-            [self.store.list(BackupKind::Scheduled, "")?, self.store.list(BackupKind::Change, "")?]
-                .concat();
+        let mut files = self.files_of_all_lineages()?;
         files.sort();
         let newest: BTreeMap<_, _> = files.iter().map(|(name, _)| (name.lineage(), name)).collect();
         let mut servers = BTreeSet::new();

@@ -9,6 +9,7 @@ mod curves;
 mod extraction;
 mod oracles;
 mod rsa;
+mod transfers;
 mod wallets;
 
 use cryptoki_sys::*;

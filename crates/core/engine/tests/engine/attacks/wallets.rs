@@ -16,11 +16,12 @@ use super::{CANARY, KNOWN, aes_of, is_refused_only_by, try_bytes, try_object};
 use crate::quorum::{Signer, approval, token};
 use crate::support::*;
 
-const DERIVES_AND_SIGNS: &[(u64, &[u8])] = &[(CKA_DERIVE, TRUE), (CKA_SIGN, TRUE)];
-const STORED: &[(u64, &[u8])] = &[(CKA_DERIVE, TRUE), (CKA_SIGN, TRUE), (CKA_TOKEN, TRUE)];
+pub(super) const DERIVES_AND_SIGNS: &[(u64, &[u8])] = &[(CKA_DERIVE, TRUE), (CKA_SIGN, TRUE)];
+pub(super) const STORED: &[(u64, &[u8])] =
+    &[(CKA_DERIVE, TRUE), (CKA_SIGN, TRUE), (CKA_TOKEN, TRUE)];
 
 /// A seed that may not leave, whose value is the canary.
-fn seed(client: &mut Client, more: &[(u64, &[u8])]) -> u64 {
+pub(super) fn seed(client: &mut Client, more: &[(u64, &[u8])]) -> u64 {
     let (class, kind) = (number(CKO_SECRET_KEY), number(CKK_GENERIC_SECRET));
     let given = [
         (CKA_CLASS, &class[..]),
@@ -56,12 +57,12 @@ fn derive(
     }
 }
 
-fn set_rules(client: &mut Client, handle: u64, change: SetKeyRules) {
+pub(super) fn set_rules(client: &mut Client, handle: u64, change: SetKeyRules) {
     client.done(Operation::SetKeyRules(SetKeyRules { handle, ..change }));
 }
 
 /// The canary stands for a signature that should not exist.
-fn forbidden_signature(client: &mut Client, key: u64) -> Result<Vec<u8>, u64> {
+pub(super) fn forbidden_signature(client: &mut Client, key: u64) -> Result<Vec<u8>, u64> {
     try_bytes(client, ecdsa(key)).map(|_| CANARY.to_vec())
 }
 
@@ -217,7 +218,7 @@ fn each_use_of_a_descendant_needs_the_seeds_quorum() {
     });
 }
 
-fn from_seed(handle: u64, path: &[u32], private: &[(u64, &[u8])]) -> Operation {
+pub(super) fn from_seed(handle: u64, path: &[u32], private: &[(u64, &[u8])]) -> Operation {
     Operation::DeriveKeyPair(DeriveKeyPair {
         handle,
         mechanism: CKM_BIP32_MASTER_DERIVE,

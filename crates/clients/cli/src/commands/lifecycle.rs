@@ -1,0 +1,228 @@
+//! Deleted keys and users, the deletion policy, and `key transfer`.
+
+use std::collections::BTreeSet;
+use std::io::IsTerminal as _;
+
+use cryptoki_sys::{CKO_PRIVATE_KEY, CKO_PUBLIC_KEY};
+use serde_json::{Value, json};
+use strongroom_client::{Call, read_deleted_keys};
+use strongroom_wire::message::{
+    DeletedKeyInfo, DeletedUserInfo, ListDeletedKeys, ListDeletedUsers, PurgeKeys,
+    SetDeletionPolicy, Template, TransferKey, UndeleteKeys, UndeleteUser,
+};
+use strongroom_wire::vendor::CKA_STRONGROOM_VERSION;
+
+use super::{PasswordPrompt, Session, asked, users};
+use crate::error::{Error, Result, bail};
+use crate::filter::{FilterCriterion, KeyFilter};
+use crate::grammar::{
+    Credentials, DeletedKeyArgs, DeletionPolicyCommand, ListDeletedArgs, TransferArgs,
+    UndeleteArgs, UndeleteUserArgs,
+};
+use crate::key::KeyAttributes;
+use crate::{attributes, times};
+
+pub(super) fn policy(session: &mut Session, command: &DeletionPolicyCommand) -> Result<Value> {
+    let keep_seconds = match *command {
+        DeletionPolicyCommand::Show => session.cluster_info()?.keep_deleted_seconds,
+        DeletionPolicyCommand::Set { keep: keep_seconds, .. } => {
+            session.set_deletion_policy(SetDeletionPolicy { keep_seconds })?;
+            keep_seconds
+        }
+    };
+    Ok(
+        json!({ "keep": if keep_seconds == 0 { "none".to_owned() } else { times::period_shown(keep_seconds) } }),
+    )
+}
+
+/// Tells a person until when the deletion of this key can be undone. A script's output stays as CloudHSM's.
+pub(super) fn tell_period(session: &mut Session, handle: u64) {
+    if !std::io::stdout().is_terminal() {
+        return;
+    }
+    // An older HSM does not know the request, and keeps no key.
+    let kept = session.list_deleted_keys(ListDeletedKeys { handle, ..ListDeletedKeys::default() });
+    if let Some(key) = kept.iter().flat_map(|reply| &reply.keys).next() {
+        let (until, reference) = (times::shown(key.until_ms), KeyAttributes::reference_of(handle));
+        eprintln!(
+            "Until {until} you can undo this with: key undelete --filter key-reference={reference}"
+        );
+    }
+}
+
+pub(super) fn list(session: &mut Session, args: &ListDeletedArgs) -> Result<Value> {
+    let mut keys = find(session, &args.filter)?;
+    keys.sort_by_key(|key| std::cmp::Reverse((key.deleted_ms, key.id)));
+    let start = args.starting_token.unwrap_or(0);
+    let shown = Vec::from_iter(keys.iter().skip(start).take(args.max_items).map(shown_with_times));
+    Ok(super::keys::page(shown, (start, args.max_items), keys.len()))
+}
+
+pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs) -> Result<Value> {
+    let names_version = KeyFilter::new(&args.key.filter)?
+        .search
+        .iter()
+        .any(|it| it.kind == CKA_STRONGROOM_VERSION && !it.value.is_empty());
+    let keys = find_one(session, &args.key.filter, !names_version)?;
+    let ids = keys.iter().map(|key| key.id).collect();
+    session.undelete_keys(UndeleteKeys { ids, allow_duplicates: args.allow_duplicates })?;
+    Ok(
+        json!({ "keys": Value::from_iter(keys.iter().map(shown)), "message": "Key undeleted successfully" }),
+    )
+}
+
+pub(super) fn purge(session: &mut Session, args: &DeletedKeyArgs) -> Result<Value> {
+    let keys = find_one(session, &args.filter, false)?;
+    session.purge_keys(PurgeKeys { ids: keys.iter().map(|key| key.id).collect() })?;
+    Ok(
+        json!({ "keys": Value::from_iter(keys.iter().map(shown)), "message": "Key purged successfully" }),
+    )
+}
+
+pub(super) fn transfer(session: &mut Session, args: &TransferArgs) -> Result<Value> {
+    let (handle, owner) = (session.find_one(&args.filter)?, args.username.to_lowercase());
+    let moved = session.transfer_key(TransferKey {
+        handle,
+        new_owner: owner.clone(),
+        allow_duplicates: args.allow_duplicates,
+    })?;
+    let references = Value::from_iter(moved.handles.into_iter().map(KeyAttributes::reference_of));
+    let mut data = json!({ "key-references": references, "owner": owner, "message": "Key transferred successfully" });
+    if moved.more {
+        data["more-keys"] = json!(true);
+    }
+    Ok(data)
+}
+
+fn find(session: &mut Session, criteria: &[FilterCriterion]) -> Result<Vec<DeletedKeyInfo>> {
+    let KeyFilter { reference, search, compare } = KeyFilter::new(criteria)?;
+    if let Some((row, _)) = compare.first() {
+        bail!(
+            "Cannot select a deleted key by {}: use its label, id, class or key-reference",
+            row.name
+        );
+    }
+    if reference == Some(0) {
+        return Ok(Vec::new());
+    }
+    let template = Some(Template { attributes: search });
+    let request = ListDeletedKeys { template, handle: reference.unwrap_or(0), after: 0 };
+    read_deleted_keys(request, |page| session.list_deleted_keys(page))
+}
+
+/// The deleted versions of the one key that the filter names, with their deleted public halves.
+fn find_one(
+    session: &mut Session,
+    criteria: &[FilterCriterion],
+    all_versions: bool,
+) -> Result<Vec<DeletedKeyInfo>> {
+    let (mut keys, others) = (find(session, criteria)?, find(session, &[])?);
+    if all_versions {
+        let families = BTreeSet::from_iter(keys.iter().map(|key| key.first_version));
+        keys = Vec::from_iter(
+            others.iter().filter(|key| families.contains(&key.first_version)).cloned(),
+        );
+    }
+    let pair = |key: &DeletedKeyInfo| (key.owner.clone(), key.key_type, key.check_value.clone());
+    let pairs = |keys: &[DeletedKeyInfo], class| {
+        BTreeSet::from_iter(
+            keys.iter().filter(|key| key.class == class && !key.check_value.is_empty()).map(pair),
+        )
+    };
+    let (private, public) = (pairs(&keys, CKO_PRIVATE_KEY), pairs(&keys, CKO_PUBLIC_KEY));
+    let is_half =
+        |key: &DeletedKeyInfo| key.class == CKO_PUBLIC_KEY && private.contains(&pair(key));
+    keys.retain(|key| !is_half(key));
+
+    // A private key may have been deleted on purpose.
+    if private.is_empty() && !pairs(&others, CKO_PRIVATE_KEY).is_disjoint(&public) {
+        eprintln!(
+            "warning: this selects only a public key, and its private key is deleted too: see `key list-deleted`"
+        );
+    }
+    match BTreeSet::from_iter(keys.iter().map(|key| key.first_version)).len() {
+        0 => bail!(
+            "No deleted key matches: see `key list-deleted`, and `key list` in case it is back already. If its period has ended, `strongroom backup find` looks for it in the backups"
+        ),
+        1 => Ok(keys.into_iter().chain(others.into_iter().filter(is_half)).collect()),
+        matched => bail!(
+            "{matched} deleted keys match: select one by its key-reference from `key list-deleted`"
+        ),
+    }
+}
+
+fn shown(key: &DeletedKeyInfo) -> Value {
+    let name = |table: &[(&'static str, u64)], number| {
+        table.iter().find(|row| Some(row.1) == number).map(|row| row.0)
+    };
+    let mut shown = json!({
+        "key-reference": KeyAttributes::reference_of(key.handle),
+        "attributes": { "label": String::from_utf8_lossy(&key.label) },
+        "owner": key.owner,
+    });
+    let id = (!key.cka_id.is_empty()).then(|| attributes::to_hex(&key.cka_id));
+    let more = [
+        ("id", id.as_deref()),
+        ("class", name(attributes::CLASSES, Some(key.class))),
+        ("key-type", name(attributes::KEY_TYPES, key.key_type)),
+    ];
+    for (attribute, value) in more.into_iter().filter(|(_, value)| value.is_some()) {
+        shown["attributes"][attribute] = json!(value);
+    }
+    if key.version != 0 {
+        shown["version"] = json!({ "number": key.version });
+    }
+    shown
+}
+
+fn shown_with_times(key: &DeletedKeyInfo) -> Value {
+    with_times(shown(key), key.deleted_ms, key.until_ms)
+}
+
+fn with_times(mut shown: Value, deleted_ms: u64, until_ms: u64) -> Value {
+    shown["deleted"] = json!(times::shown(deleted_ms));
+    shown["kept-until"] = json!(times::shown(until_ms));
+    shown
+}
+
+pub(super) fn list_users(session: &mut Session) -> Result<Value> {
+    let shown = |user: &DeletedUserInfo| {
+        let named = json!({ "username": user.user, "role": users::role_name(user.role()) });
+        with_times(named, user.deleted_ms, user.until_ms)
+    };
+    let reply = session.list_deleted_users(ListDeletedUsers::default())?;
+    let mut data = json!({ "users": Value::from_iter(reply.users.iter().map(shown)) });
+    if reply.left_out > 0 {
+        data["earlier-users"] = json!(reply.left_out);
+    }
+    Ok(data)
+}
+
+pub(super) fn undelete_user(
+    session: &mut Session,
+    args: &UndeleteUserArgs,
+    prompt: &mut dyn PasswordPrompt,
+) -> Result<Value> {
+    let Credentials { user, password } = &args.credentials;
+    let (name, role) = (user.username.clone(), user.role.wire().into());
+    let mut found = session.list_deleted_users(ListDeletedUsers { user: name.clone(), role })?;
+    let deleted = found.users.pop().ok_or_else(|| {
+        Error::usage(format!(
+            "There is no deleted user {name} with this role: see `user list-deleted`"
+        ))
+    })?;
+    let new_name = args.new_username.as_ref().unwrap_or(&name).to_lowercase();
+    let password = asked(password, prompt, true)?.as_bytes().to_vec();
+    session.undelete_user(UndeleteUser {
+        user: name,
+        role,
+        new_name: new_name.clone(),
+        password,
+    })?;
+    let signer = Some(deleted.signer).filter(|it| !it.is_empty());
+    Ok(json!({
+        "username": new_name,
+        "role": users::role_name(user.role.wire()),
+        "not-restored": { "bindings": deleted.bindings, "approval-key": signer },
+    }))
+}

@@ -1,0 +1,114 @@
+//! Finds keys in a backup, and seals those that the cluster lacks for a rescue.
+
+use std::collections::{HashMap, HashSet};
+
+use prost::Message;
+use strongroom_engine::record_message;
+use strongroom_vault::level::KEEPS_DELETED_KEYS;
+use strongroom_vault::rescue::{KeySelection, RescueItem, RescueStatus};
+use strongroom_vault::{Handle, ObjectSet, Replicator as _, State};
+use strongroom_wire::backup::{BackupContents, FoundKey, FoundKeys, KeyPresence, KeySearch};
+use strongroom_wire::limits::DATA_BYTES_MAX;
+
+use super::BackupError;
+use super::restore::{OpenedBackup, check_owner, checker, contents};
+use crate::hsm::Member;
+
+/// Describes a backup, and its keys that `search` names.
+///
+/// # Errors
+/// If the backup is from another cluster or has been altered, or if too many keys match.
+pub(super) fn search(
+    member: &Member,
+    backup: &OpenedBackup<'_>,
+    KeySearch { labels, handles, is_rescue }: KeySearch,
+) -> Result<BackupContents, BackupError> {
+    let (secrets, old) = backup.state()?;
+    check_owner(&secrets, &old)?;
+    let selection = KeySelection {
+        labels: labels.into_iter().collect(),
+        handles: handles.into_iter().map(Handle).collect(),
+    };
+    let sets = old.select_for_rescue(&selection);
+    let unmatched = selection.unmatched(&sets);
+    // A key must not count as missing because this HSM lags.
+    member.node.read_barrier().map_err(|error| BackupError::NotNow(error.to_string()))?;
+    let items = plan(&member.node.state().read(), &old, sets, is_rescue)?;
+
+    let mut found = FoundKeys {
+        keys: items.iter().map(|it| describe(it, is_rescue)).collect(),
+        parcel: Vec::new(),
+        unmatched,
+    };
+    let mut missing = ObjectSet::default();
+    for item in items.into_iter().filter(|_| is_rescue) {
+        if let RescueStatus::Missing(set) = item.status {
+            missing.append(set);
+        }
+    }
+    if missing != ObjectSet::default() && found.encoded_len() <= DATA_BYTES_MAX {
+        let wanted = HashSet::<_>::from_iter(missing.objects.iter().map(|it| it.object.id));
+        let mut blobs = HashMap::new();
+        backup.read_bodies(|id, blob| {
+            blobs.extend(wanted.contains(&id).then(|| (id, blob.to_vec())))
+        })?;
+        let sealed =
+            super::service(member)?.engine.seal_rescue(&missing, &checker(&secrets)?, &blobs);
+        found.parcel = sealed.map_err(|refusal| BackupError::NotNow(refusal.message))?;
+    }
+    if found.encoded_len() > DATA_BYTES_MAX {
+        let count = found.keys.len();
+        return Err(BackupError::NotNow(format!(
+            "{count} keys and versions match, and exceed the 1 MiB of one request: select fewer with --key-reference, \
+             or restore this backup with `--copy --replicate-to`"
+        )));
+    }
+    Ok(BackupContents { found: Some(found), ..contents(&backup.header, &old) })
+}
+
+fn plan(
+    state: &State,
+    old: &State,
+    sets: Vec<ObjectSet>,
+    is_rescue: bool,
+) -> Result<Vec<RescueItem>, BackupError> {
+    if old.masking_domain() != state.masking_domain() {
+        return Err(BackupError::NotNow("this backup is from another cluster".to_owned()));
+    }
+    if is_rescue {
+        state
+            .require_level(KEEPS_DELETED_KEYS)
+            .map_err(|refusal| BackupError::NotNow(refusal.message))?;
+    }
+    Ok(state.plan_rescue(old, sets))
+}
+
+fn describe(item: &RescueItem, with_records: bool) -> FoundKey {
+    let handle = |set: &ObjectSet| set.objects.first().map_or(0, |it| it.object.handle.0);
+    let (mut notes, mut records) = (item.notes.clone(), Vec::new());
+    let (presence, present_handle) = match &item.status {
+        RescueStatus::Live(handle) => (KeyPresence::Live, handle.0),
+        RescueStatus::Deleted(id) => (KeyPresence::Deleted, id.0),
+        RescueStatus::Missing(set) => {
+            records.extend(set.records.iter().filter(|_| with_records).map(record_message));
+            (KeyPresence::Missing, handle(set))
+        }
+        RescueStatus::Blocked(reason) => {
+            notes.push(reason.clone());
+            (KeyPresence::Blocked, 0)
+        }
+    };
+    let first = item.original.objects.first();
+    FoundKey {
+        handle: handle(&item.original),
+        label: item.original.label().to_vec(),
+        class: first.map_or(0, |it| it.object.meta.class),
+        version: first.and_then(|it| it.rules.version).map_or(0, |it| it.number),
+        owner: item.owner.clone(),
+        was_deleted: item.was_deleted,
+        presence: presence.into(),
+        present_handle,
+        notes,
+        records,
+    }
+}

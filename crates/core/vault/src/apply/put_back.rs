@@ -1,0 +1,200 @@
+//! Puts objects and records into the live tables again: after a deletion, or from a backup.
+
+use std::collections::BTreeSet;
+
+use cryptoki_sys::CKR_DEVICE_MEMORY;
+
+use super::{Reply, bad};
+use crate::ancestry::ancestors;
+use crate::limits::{USER_RECORDS_BYTES_MAX, VERSIONS_MAX};
+use crate::refusal::{failed, prohibited};
+use crate::rules::{KeyVersion, Rules, UseLedger};
+use crate::{
+    Action, CompleteObject, Handle, KeyPermissions, ObjectSet, Outcome, Principal, Refusal, Role,
+    State, StateChange, attributes,
+};
+
+impl State {
+    pub(super) fn rescue(
+        &mut self,
+        who: &Principal,
+        mut set: ObjectSet,
+        blobs: Vec<Vec<u8>>,
+    ) -> Reply {
+        self.authorise(who, &Action::ManageUsers)?;
+        if blobs.len() != set.objects.len() || !self.is_well_formed(&set) {
+            return Err(bad("the rescued objects are malformed"));
+        }
+        blobs.iter().try_for_each(|blob| super::check_blob(blob))?;
+        let owners = set.objects.iter().map(|it| it.object.owner);
+        let mut owners = owners.chain(set.records.iter().map(|record| record.owner));
+        let ids = BTreeSet::from_iter(set.objects.iter().map(|it| it.object.id));
+        if owners.any(|id| self.user(id).is_none_or(|user| user.role != Role::CryptoUser))
+            || set.handles().any(|handle| self.is_handle_taken(handle))
+            || self.stored_objects_after(Handle(0)).any(|object| ids.contains(&object.id))
+        {
+            return Err(failed(
+                "the cluster's keys or users have just changed: repeat this command",
+            ));
+        }
+        self.check_put_back(&set)?;
+
+        // A later key must not get a handle that these have or refer to.
+        let highest = set.handles().chain(set.objects.iter().flat_map(references)).max();
+        self.progress.next_handle =
+            self.progress.next_handle.max(Handle(highest.unwrap_or_default().0 + 1));
+        for (complete, blob) in set.objects.iter_mut().zip(blobs) {
+            self.changes.0.push(StateChange::PutBlob { id: complete.object.id, blob });
+            // The leases are those of another log.
+            let since = self.applied();
+            complete.ledger =
+                complete.ledger.take().map(|it| UseLedger { since, leases: [].into(), ..it });
+        }
+        for record in &mut set.records {
+            self.derive_running_deadlines(record);
+            self.restart_waiting_period(record);
+        }
+        self.put_back(set);
+        Ok(Outcome::Done)
+    }
+
+    /// Whether a set could have come from a state. Its decoder has checked the limits of each part.
+    fn is_well_formed(&self, set: &ObjectSet) -> bool {
+        let (handles, count) = (BTreeSet::from_iter(set.handles()), set.handles().count());
+        let ids = BTreeSet::from_iter(set.objects.iter().map(|it| it.object.id));
+        let is_in_range =
+            |handle: Handle| (Handle::FIRST.0..Handle::SESSION_BIT / 2).contains(&handle.0);
+        let is_valid = |it: &CompleteObject| {
+            attributes::check_new(&it.object.meta, self.personality()).is_ok()
+                && it.ledger.is_some() == it.rules.policy.is_limited()
+                && it.version_number() <= 2 * VERSIONS_MAX
+                && references(it).all(is_in_range)
+        };
+        let (mut names, mut parents) = (BTreeSet::new(), BTreeSet::new());
+        let are_records_valid = set.records.iter().all(|record| {
+            let (name, parent) =
+                ((record.owner, &record.name), (record.owner, &record.content.parent));
+            let has_parent =
+                if parent.1.is_empty() { parents.insert(name) } else { parents.contains(&parent) };
+            has_parent
+                && names.insert(name)
+                && record.keys.iter().all(|key| handles.contains(&key.handle))
+        });
+        count > 0
+            && (handles.len(), ids.len()) == (count, set.objects.len())
+            && handles.iter().copied().all(is_in_range)
+            && set.objects.iter().all(is_valid)
+            && are_records_valid
+    }
+
+    /// Checks the room, the records' names, and that no key would be free of an ancestor's quorum or policy.
+    pub(super) fn check_put_back(&self, set: &ObjectSet) -> Result<(), Refusal> {
+        self.has_room_for(set.objects.iter().map(|it| &it.object.meta))?;
+        let weight: usize = set.records.iter().map(|it| it.content.weight_bytes(&it.name)).sum();
+        if weight > 0 && self.user_records.weight_bytes() + weight > USER_RECORDS_BYTES_MAX {
+            let message = "the cluster is at its limit of 256 MiB of records; delete some first";
+            return Err(Refusal::new(CKR_DEVICE_MEMORY, message));
+        }
+        let mut names = BTreeSet::new();
+        if set.records.iter().any(|it| {
+            self.user_records.named(it.owner, &it.name).is_some()
+                || !names.insert((it.owner, &it.name))
+        }) {
+            return Err(prohibited(
+                "another record has the name of one that would come back: delete it first",
+            ));
+        }
+        let returning = BTreeSet::from_iter(set.object_handles());
+
+        let missing = set.objects.iter().flat_map(|it| ancestors(&it.object.meta)).find(|it| {
+            self.object(it.handle).is_none()
+                && !returning.contains(&it.handle)
+                && (it.was_guarded
+                    || self.deleted.object(it.handle).is_some_and(CompleteObject::is_guarded))
+        });
+        match missing {
+            Some(ancestor) => Err(prohibited(format!(
+                "the key has the quorum or policy of key {:#018x}, from which it was derived: bring that one back first",
+                ancestor.handle.0
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// The blobs are stored already.
+    pub(super) fn put_back(&mut self, set: ObjectSet) {
+        self.key_events.changed.extend(set.object_handles());
+        let mut versions = Vec::new();
+        let now_ms = self.time_ms();
+        for CompleteObject { mut object, access, mut rules, ledger } in set.objects {
+            let handle = object.handle;
+            // Clients may still have its attributes in a cache.
+            object.version = object.version.saturating_add(1);
+            self.put_object(object);
+            self.put_access(handle, self.with_present_users(access));
+            // The clock may have been corrected meanwhile.
+            if let Some(ledger) = ledger {
+                self.put_ledger(
+                    handle,
+                    UseLedger { period_ms: ledger.period_ms.min(now_ms), ..ledger },
+                );
+            }
+            let latest_ms = now_ms.saturating_add(rules.rotate_every_s.saturating_mul(1000));
+            rules.rotate_at_ms = rules.rotate_at_ms.min(latest_ms);
+            versions.push((handle, rules));
+        }
+        self.put_versions(versions);
+        for mut record in set.records {
+            record.version = self.applied();
+            self.put_user_record(record);
+        }
+    }
+
+    /// Sorts a key's users into the live and the deleted ones, and drops those that are gone.
+    pub(super) fn with_present_users(&self, access: KeyPermissions) -> KeyPermissions {
+        let all = access.shared.union(&access.deleted_users).copied();
+        let present = all.filter(|id| self.owner_name(*id).is_some());
+        let (shared, deleted_users) = present.partition(|id| self.user(*id).is_some());
+        KeyPermissions { shared, deleted_users, ..access }
+    }
+
+    /// Stores the rules of keys that other versions may have been made without. Afterwards no two versions of a key
+    /// have one number, and only the newest has the key's name and schedule.
+    pub(super) fn put_versions(&mut self, keys: Vec<(Handle, Rules)>) {
+        let arriving = BTreeSet::from_iter(keys.iter().map(|(handle, _)| *handle));
+        let mut firsts = BTreeSet::new();
+        for (handle, mut rules) in keys {
+            let (first, number) = rules.version.map_or((handle, 1), |it| (it.first, it.number));
+            if self.version_numbers(first).any(|it| it.0 == number && it.1 != handle) {
+                // Two sites have each rotated the key. This site's version keeps the name.
+                rules.version =
+                    Some(KeyVersion { first, number: self.next_version(first), replaced: true });
+                rules.schedule(0, 0);
+            }
+            firsts.insert(first);
+            self.put_rules(handle, rules);
+        }
+        for first in firsts {
+            let all = Vec::from_iter(self.version_numbers(first));
+            let named = all.iter().filter(|(_, it)| all.len() > 1 && self.is_newest_version(*it));
+            let named = Vec::from_iter(named.rev());
+            // An arriving version must not change the schedule of a live one.
+            let scheduled = named.iter().find(|(_, it)| !arriving.contains(it)).or(named.first());
+            let schedule = scheduled
+                .and_then(|(_, it)| self.rules(*it))
+                .map_or((0, 0), |it| (it.rotate_every_s, it.rotate_at_ms));
+            for (newer, &(number, handle)) in named.into_iter().enumerate() {
+                let mut rules = self.rules(handle).cloned().unwrap_or_default();
+                rules.version = Some(KeyVersion { first, number, replaced: newer > 0 });
+                (rules.rotate_every_s, rules.rotate_at_ms) =
+                    if newer > 0 { (0, 0) } else { schedule };
+                self.put_rules(handle, rules);
+            }
+        }
+    }
+}
+
+/// The other keys that a key names by their handles.
+fn references(key: &CompleteObject) -> impl Iterator<Item = Handle> {
+    ancestors(&key.object.meta).map(|it| it.handle).chain([key.first_version()])
+}

@@ -1,0 +1,175 @@
+//! Gives keys another owner.
+
+use std::collections::BTreeSet;
+
+use super::deletion::refuse_duplicate;
+use super::{Reply, bad};
+use crate::ancestry::ancestors;
+use crate::guard::{AttackGuard, is_enforced};
+use crate::lifecycle::NewOwner;
+use crate::quorum::{self, Service};
+use crate::refusal::prohibited;
+use crate::rules::is_key;
+use crate::{Action, Handle, Object, Outcome, Principal, Refusal, Role, State, UserId};
+
+/// A transfer that has passed all checks.
+struct CheckedTransfer {
+    keys: BTreeSet<Handle>,
+    parties: [UserId; 2],
+    tokens: Vec<u32>,
+}
+
+impl State {
+    pub(super) fn transfer(&mut self, who: &Principal, handles: &[Handle], to: &NewOwner) -> Reply {
+        let named = handles.iter().map(|it| self.object(*it).ok_or_else(Refusal::no_such_object));
+        let named = named.collect::<Result<Vec<_>, _>>()?;
+        for object in &named {
+            let is_admin = who.role() == Some(Role::Admin);
+            self.authorise(who, &if is_admin { Action::See(object) } else { Action::Own(object) })?;
+        }
+        let from = match named[..] {
+            [key] | [key, _]
+                if named.iter().all(|it| is_key(&it.meta) && it.owner == key.owner) =>
+            {
+                key.owner
+            }
+            _ => return Err(bad("name one key, or the two halves of a pair")),
+        };
+        let keys = self.keys_moving_with(handles);
+        self.check_no_part_deleted(&keys, from)?;
+        let transfer = self.check_transfer(who, keys, from, to)?;
+        self.carry_out(transfer);
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn transfer_and_delete_user(
+        &mut self,
+        who: &Principal,
+        (name, role): (&str, Role),
+        to: &NewOwner,
+    ) -> Reply {
+        let id = self.check_user_deletion(who, name, role)?;
+        self.check_logged_out(id, name)?;
+        let owned = self.objects.iter().filter(|object| object.owner == id);
+        let transfer = self.check_transfer(who, owned.map(|it| it.handle).collect(), id, to)?;
+        self.carry_out(transfer);
+        self.finish_user_deletion(id);
+        Ok(Outcome::Done)
+    }
+
+    /// The former owner could otherwise undelete a version or a descendant of the key alone.
+    fn check_no_part_deleted(&self, keys: &BTreeSet<Handle>, owner: UserId) -> Result<(), Refusal> {
+        let firsts = BTreeSet::from_iter(keys.iter().map(|key| self.first_version(*key)));
+        let mut deleted = self.deleted.owned_by(owner).filter_map(|id| self.deleted.object(id));
+        match deleted.find(|it| {
+            firsts.contains(&it.first_version())
+                || ancestors(&it.object.meta).any(|it| keys.contains(&it.handle))
+        }) {
+            Some(part) => Err(prohibited(format!(
+                "the deleted key {:#018x} is a version or a descendant of this one: undelete or purge it first",
+                part.object.handle.0
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    fn check_transfer(
+        &self,
+        who: &Principal,
+        keys: BTreeSet<Handle>,
+        from: UserId,
+        to: &NewOwner,
+    ) -> Result<CheckedTransfer, Refusal> {
+        let receiver = self.named(&to.name, Role::CryptoUser)?;
+        if receiver.id == from {
+            return Err(bad(format!("{} is the owner already: name another user", receiver.name)));
+        }
+        let mut held = self.user_records(from, "", "").flat_map(|record| &record.keys);
+        if let Some(key) = held.find(|key| keys.contains(&key.handle)) {
+            return Err(prohibited(format!(
+                "key {:#018x} belongs to a KMS key or a KMIP object, which only its gateway's user can own",
+                key.handle.0
+            )));
+        }
+        let objects = keys.iter().filter_map(|handle| self.object(*handle));
+        let arriving =
+            objects.filter(|it| !self.is_replaced(it) && !self.is_user_of(receiver.id, it));
+        if !to.allow_duplicates {
+            let duplicate =
+                self.find_duplicate(receiver.id, arriving, |other| keys.contains(&other));
+            refuse_duplicate(duplicate)?;
+        }
+        let mut quorums = BTreeSet::new();
+        for object in keys.iter().filter_map(|handle| self.object(*handle)) {
+            let access = self.access(object.handle).filter(|it| it.shared.contains(&receiver.id));
+            if access.is_some_and(|it| it.highest_quorum() >= it.associated()) {
+                return Err(bad(format!(
+                    "{} is an approver of key {:#018x} already, so too few would be left for its quorum: share it \
+                     with one more user first",
+                    receiver.name, object.handle.0
+                )));
+            }
+            quorums.extend(self.quorum_key(Service::KeyManagement, object));
+        }
+        let quorums =
+            BTreeSet::from_iter(quorums.into_iter().map(|key| self.approving_version(key)));
+        let tokens = quorums.into_iter().filter(|_| is_enforced(AttackGuard::TransferQuorum));
+        let tokens =
+            tokens.map(|key| self.check_key_approval(who, key, to)).collect::<Result<_, _>>()?;
+        Ok(CheckedTransfer { keys, parties: [from, receiver.id], tokens })
+    }
+
+    /// The version whose approvers decide for all. An older one may still have approvers who were removed since.
+    pub(super) fn approving_version(&self, key: Handle) -> Handle {
+        let weight = |it: &Handle| {
+            let approvals = self.approvals_required(Service::KeyManagement, *it);
+            (approvals, self.is_newest_version(*it), self.version(*it))
+        };
+        self.other_versions(key).chain([key]).max_by_key(weight).unwrap_or(key)
+    }
+
+    fn check_key_approval(
+        &self,
+        who: &Principal,
+        key: Handle,
+        to: &NewOwner,
+    ) -> Result<u32, Refusal> {
+        let service = Service::KeyManagement;
+        let is_for_key =
+            |data: &[u8]| quorum::named_by(data).is_some_and(|(_, named)| named == key);
+        let approval =
+            to.approvals.iter().find(|it| is_for_key(&it.approval_data)).ok_or_else(|| {
+                service.failed(format!(
+                    "pass a signed `key-management` token of key {:#018x} with --approval",
+                    key.0
+                ))
+            })?;
+        self.check_approval(who, service, key, approval)
+    }
+
+    fn carry_out(&mut self, CheckedTransfer { keys, parties, tokens }: CheckedTransfer) {
+        let owner = parties[1];
+        // The former owner's tokens must not outlast its rights.
+        self.remove_tokens(|token| {
+            tokens.contains(&token.id) || (token.user == parties[0] && keys.contains(&token.key))
+        });
+        for handle in keys {
+            let Some(object) = self.object(handle).cloned() else { continue };
+            self.put_object(Object { owner, version: object.version.saturating_add(1), ..object });
+            if let Some(mut access) = self.access(handle).cloned()
+                && access.shared.remove(&owner)
+            {
+                self.put_access(handle, access);
+            }
+            self.key_events.changed.push(handle);
+        }
+        self.change_topology(|topology| topology.transfer_parties.extend(parties));
+    }
+
+    /// For a user that is gone for good.
+    pub(super) fn forget_transfer_party(&mut self, id: UserId) {
+        if self.is_transfer_party(id) {
+            self.change_topology(|topology| _ = topology.transfer_parties.remove(&id));
+        }
+    }
+}

@@ -1,0 +1,348 @@
+//! Finds keys in a backup's state, and plans how they come back into the present one (from level 4 on).
+//!
+//! A key comes with all its versions and its public half, and a wallet's key with those descendants that have a quorum or
+//! a policy, since they bind their children only while they exist. A KMS key or a KMIP object comes with its record and
+//! that record's children. Each keeps its handle unless another object has it. Credentials never come back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use cryptoki_sys::{CKO_PRIVATE_KEY, CKO_PUBLIC_KEY};
+
+use crate::ancestry::{Ancestor, ancestors, set_ancestors};
+use crate::deletion::KEPT_RECORD_PREFIX;
+use crate::restore::HANDLES_LEFT_OUT;
+use crate::user_records::UserRecord;
+use crate::{CompleteObject, Handle, Object, ObjectId, ObjectSet, Role, State, UserId};
+
+/// How the names of KMS keys' and KMIP objects' records begin.
+const RESCUED_RECORD_PREFIXES: [&str; 2] = ["key/", KEPT_RECORD_PREFIX];
+
+/// Which keys to look for.
+#[derive(Clone, Debug, Default)]
+pub struct KeySelection {
+    /// Labels; ids, ARNs and aliases of KMS keys; ids and names of KMIP objects.
+    pub labels: BTreeSet<Vec<u8>>,
+    /// Handles, as the backup has them.
+    pub handles: BTreeSet<Handle>,
+}
+
+impl KeySelection {
+    /// What has selected nothing of these sets, for people.
+    #[must_use]
+    pub fn unmatched(&self, sets: &[ObjectSet]) -> Vec<String> {
+        let objects = || sets.iter().flat_map(|set| &set.objects).map(|it| &it.object);
+        let (labels, handles) = (
+            BTreeSet::from_iter(objects().map(|it| &it.meta.label)),
+            BTreeSet::from_iter(objects().map(|it| it.handle)),
+        );
+        let names =
+            BTreeSet::from_iter(sets.iter().flat_map(|set| &set.records).flat_map(record_names));
+        let labels = self.labels.iter().filter(|label| {
+            !labels.contains(label)
+                && !record_names_for(label).iter().any(|it| names.contains(&**it))
+        });
+        let handles = self.handles.difference(&handles).map(|it| format!("{:#018x}", it.0));
+        labels.map(|label| String::from_utf8_lossy(label).into_owned()).chain(handles).collect()
+    }
+}
+
+/// What selects a record: its name, the id of a key's or an object's, and the hash in KMIP's `name/GROUP/HASH/ID`.
+fn record_names(record: &UserRecord) -> impl Iterator<Item = &str> {
+    let id = record.name.rsplit('/').next().filter(|_| record.content.parent.is_empty());
+    let hash = record.name.strip_prefix("name/").and_then(|rest| rest.split('/').nth(1));
+    [Some(&*record.name), id, hash].into_iter().flatten()
+}
+
+/// Which of those a label may mean. An ARN ends with a record's name.
+fn record_names_for(label: &[u8]) -> [String; 2] {
+    let text = String::from_utf8_lossy(label);
+    let resource = text.strip_prefix("arn:").and_then(|arn| arn.splitn(5, ':').nth(4));
+    let digest = digest(&SHA256, label);
+    let hash = digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}"));
+    [resource.unwrap_or(&text).to_owned(), hash.collect()]
+}
+
+/// One key of a backup, or one record with its keys.
+#[derive(Clone, Debug)]
+pub struct RescueItem {
+    /// As the backup has it.
+    pub original: ObjectSet,
+    /// Its owner's name there.
+    pub owner: String,
+    /// Whether the backup has it as a deleted key.
+    pub was_deleted: bool,
+    /// What can be done with it.
+    pub status: RescueStatus,
+    /// What its return would revive or change, for people.
+    pub notes: Vec<String>,
+}
+
+/// What can be done with a key of a backup.
+#[derive(Clone, Debug)]
+pub enum RescueStatus {
+    /// The cluster has it, under this handle.
+    Live(Handle),
+    /// The cluster keeps it as a deleted key with this id.
+    Deleted(Handle),
+    /// It can come back as this.
+    Missing(ObjectSet),
+    /// It can't come back yet, for this reason.
+    Blocked(String),
+}
+
+impl State {
+    /// How each of the `sets` that [`Self::select_for_rescue`] has found in `backup` would come back into this state.
+    #[must_use]
+    pub fn plan_rescue(&self, backup: &Self, sets: Vec<ObjectSet>) -> Vec<RescueItem> {
+        if sets.is_empty() {
+            return Vec::new();
+        }
+        let mut planner = RescuePlanner::new(self, backup, &sets);
+        sets.into_iter().map(|set| planner.item(set)).collect()
+    }
+
+    /// The selected keys of a backup's state.
+    #[must_use]
+    pub fn select_for_rescue(&self, selection: &KeySelection) -> Vec<ObjectSet> {
+        let is_named = |it: &Object| {
+            selection.labels.contains(&it.meta.label) || selection.handles.contains(&it.handle)
+        };
+        let names =
+            BTreeSet::from_iter(selection.labels.iter().flat_map(|it| record_names_for(it)));
+        let is_named_record = |it: &UserRecord| record_names(it).any(|name| names.contains(name));
+        let records =
+            || self.user_records.iter().chain(self.deleted.iter().flat_map(|it| &it.set.records));
+        let held = BTreeSet::from_iter(records().flat_map(|it| &it.keys).map(|key| key.handle));
+        let plain = || self.stored_objects_after(Handle(0)).filter(|it| !held.contains(&it.handle));
+        let first = |it: &Object| match self.deleted.object(it.handle) {
+            Some(deleted) => deleted.first_version(),
+            None => self.first_version(it.handle),
+        };
+
+        let mut firsts = BTreeSet::from_iter(plain().filter(|it| is_named(it)).map(first));
+        let is_account = |it: &&Object| {
+            (self.is_guarded(it.handle)
+                || self.deleted.object(it.handle).is_some_and(CompleteObject::is_guarded))
+                && ancestors(&it.meta).any(|it| firsts.contains(&it.handle))
+        };
+        let accounts = Vec::from_iter(plain().filter(is_account).map(first));
+        firsts.extend(accounts);
+        let half = |it: &Object| (it.owner, it.meta.key_type, it.meta.check_value);
+        let private =
+            plain().filter(|it| it.meta.class == CKO_PRIVATE_KEY && firsts.contains(&first(it)));
+        let pairs = BTreeSet::from_iter(
+            private.map(half).filter(|(.., check_value)| check_value.is_some()),
+        );
+        let public =
+            plain().filter(|it| it.meta.class == CKO_PUBLIC_KEY && pairs.contains(&half(it)));
+        firsts.extend(public.map(first));
+        let keys = plain().filter(|it| firsts.contains(&first(it))).map(|object| {
+            self.deleted
+                .get(object.handle)
+                .map_or_else(|| self.object_set(object), |it| it.set.clone())
+        });
+
+        let holds_named = |it: &UserRecord| {
+            it.keys.iter().any(|key| self.stored_object(key.handle).is_some_and(is_named))
+        };
+        let root = |it: &UserRecord| match &*it.content.parent {
+            "" => (it.owner, it.name.clone()),
+            parent => (it.owner, parent.to_owned()),
+        };
+        let roots = BTreeSet::from_iter(
+            records().filter(|it| is_named_record(it) || holds_named(it)).map(root),
+        );
+        let roots = records().filter(|it| {
+            RESCUED_RECORD_PREFIXES.iter().any(|prefix| it.name.starts_with(prefix))
+                && roots.contains(&(it.owner, it.name.clone()))
+        });
+        let records = roots.map(|record| {
+            self.deleted.get(record.id).map_or_else(|| self.record_set(record), |it| it.set.clone())
+        });
+        keys.chain(records).collect()
+    }
+}
+
+struct RescuePlanner<'a> {
+    present: &'a State,
+    backup: &'a State,
+    /// The present handles of the backup's objects that matter here.
+    located: BTreeMap<ObjectId, Handle>,
+    /// New handles, by the backup's.
+    changed: BTreeMap<Handle, Handle>,
+}
+
+impl<'a> RescuePlanner<'a> {
+    fn new(present: &'a State, backup: &'a State, sets: &[ObjectSet]) -> Self {
+        let objects = sets.iter().flat_map(|set| &set.objects);
+        let related = objects.flat_map(|it| it.object.governing_keys().chain([it.first_version()]));
+        let ids =
+            BTreeSet::from_iter(related.filter_map(|it| backup.stored_object(it)).map(|it| it.id));
+        let found = present.stored_objects_after(Handle(0)).filter(|it| ids.contains(&it.id));
+        let located = found.map(|it| (it.id, it.handle)).collect();
+        Self { present, backup, located, changed: BTreeMap::new() }
+    }
+
+    fn item(&mut self, original: ObjectSet) -> RescueItem {
+        let of_record = original.records.first().map(|it| (it.id, it.owner));
+        let of_object = original.objects.first().map(|it| (it.object.handle, it.object.owner));
+        let (id, owner) = of_record.or(of_object).unwrap_or_default();
+        let name = self.backup.owner_name(owner).unwrap_or_default().to_owned();
+        let mut notes = Vec::new();
+        let status = match (self.presence(&original), self.user(owner)) {
+            (Some(status), _) => status,
+            (None, Some(user)) => {
+                if user != owner {
+                    notes.push(format!("its owner {name} is another user of that name now"));
+                }
+                RescueStatus::Missing(self.translate(original.clone(), user, &mut notes))
+            }
+            (None, None) => RescueStatus::Blocked(format!(
+                "its owner {name} is gone: `user undelete` or `user create` a crypto user of that name first"
+            )),
+        };
+        let was_deleted = self.backup.deleted.get(id).is_some();
+        RescueItem { original, owner: name, was_deleted, status, notes }
+    }
+
+    /// `None` if the cluster has nothing of the set.
+    fn presence(&self, set: &ObjectSet) -> Option<RescueStatus> {
+        let located = |it: &CompleteObject| self.located.get(&it.object.id).copied();
+        let of_record = || {
+            let root = set.records.first()?;
+            let owner = self.user(root.owner)?;
+            let deleted = self.present.deleted.iter().filter_map(|it| it.set.records.first());
+            let mut records =
+                self.present.user_records.named(owner, &root.name).into_iter().chain(deleted);
+            records.find(|it| it.owner == owner && it.name == root.name).map(|it| it.id)
+        };
+        let handle = set.objects.iter().find_map(located).or_else(of_record)?;
+        if let Some(absent) = set.objects.iter().find(|it| located(it).is_none()) {
+            return Some(RescueStatus::Blocked(format!(
+                "the cluster has this key, but not its material {:#018x}, which can't be added to it. To use that \
+                 material, restore this backup with `--copy`",
+                absent.object.handle.0
+            )));
+        }
+        Some(
+            self.present
+                .deleted
+                .holder(handle)
+                .map_or(RescueStatus::Live(handle), |it| RescueStatus::Deleted(it.id)),
+        )
+    }
+
+    /// The present crypto user with the name that this one has in the backup.
+    fn user(&self, id: UserId) -> Option<UserId> {
+        let user = self.present.user_by_name(self.backup.owner_name(id)?)?;
+        (user.role == Role::CryptoUser).then_some(user.id)
+    }
+
+    /// The present handle for one of the backup.
+    fn handle(&mut self, old: Handle) -> Handle {
+        let object = self.backup.stored_object(old);
+        if let Some(handle) = object.and_then(|it| self.located.get(&it.id)) {
+            return *handle;
+        }
+        if !(self.backup.is_handle_taken(old) && self.present.is_handle_taken(old)) {
+            return old;
+        }
+        self.new_handle(old)
+    }
+
+    fn new_handle(&mut self, old: Handle) -> Handle {
+        // Far ahead, so that the keys that are made until the rescue don't take it.
+        let next = self.present.progress.next_handle.max(self.backup.progress.next_handle);
+        let new = Handle(next.0.saturating_add(HANDLES_LEFT_OUT + self.changed.len() as u64));
+        *self.changed.entry(old).or_insert(new)
+    }
+
+    fn translate(
+        &mut self,
+        mut set: ObjectSet,
+        owner: UserId,
+        notes: &mut Vec<String>,
+    ) -> ObjectSet {
+        for key in &mut set.objects {
+            self.translate_object(key, owner, notes);
+        }
+        set.records.retain(|record| {
+            let is_taken = self.present.user_records.named(owner, &record.name).is_some();
+            notes.extend(
+                is_taken.then(|| {
+                    format!("{} belongs to another key now, and stays there", record.name)
+                }),
+            );
+            !is_taken
+        });
+        for record in &mut set.records {
+            (record.id, record.owner) = (self.handle(record.id), owner);
+            record.keys.iter_mut().for_each(|key| key.handle = self.handle(key.handle));
+        }
+        set
+    }
+
+    fn translate_object(
+        &mut self,
+        key: &mut CompleteObject,
+        owner: UserId,
+        notes: &mut Vec<String>,
+    ) {
+        let CompleteObject { object, access, rules, ledger } = key;
+        let old = object.handle;
+        (object.handle, object.owner) = (self.handle(old), owner);
+        if object.handle != old {
+            notes.push(format!(
+                "its handle {:#018x} is taken, so it gets {:#018x}",
+                old.0, object.handle.0
+            ));
+        }
+        let translated =
+            ancestors(&object.meta).map(|it| Ancestor { handle: self.handle(it.handle), ..it });
+        let translated: Vec<_> = translated.collect();
+        set_ancestors(&mut object.meta, translated);
+        if let Some(version) = &mut rules.version {
+            // The backup may lack the first version, and another site may have given its handle to an unrelated key.
+            let is_unrelated =
+                |it: &Object| (it.owner, &it.meta.label) != (owner, &object.meta.label);
+            let is_taken = self.backup.stored_object(version.first).is_none()
+                && self.present.stored_object(version.first).is_some_and(is_unrelated);
+            version.first =
+                if is_taken { self.new_handle(version.first) } else { self.handle(version.first) };
+        }
+
+        access.deleted_users.clear();
+        for id in std::mem::take(&mut access.shared) {
+            let name = self.backup.owner_name(id).unwrap_or_default();
+            notes.push(
+                match self
+                    .user(id)
+                    .filter(|user| *user != owner)
+                    .inspect(|it| _ = access.shared.insert(*it))
+                {
+                    Some(user) if user == id => format!("it is shared with {name} again"),
+                    Some(_) => format!(
+                        "it is shared with {name} again, who is another user of that name now"
+                    ),
+                    None => format!("it is no longer shared with {name}, who is gone"),
+                },
+            );
+        }
+        if access.highest_quorum() > access.associated() {
+            notes.push("too few users are left for its quorum: bring them back first, or it stays unusable".to_owned());
+        }
+        if let Some(ledger) = ledger.as_ref().filter(|_| rules.policy.uses_max > 0) {
+            notes.push(format!(
+                "its use count goes back to {} of {}",
+                ledger.leased, rules.policy.uses_max
+            ));
+        }
+        if let Some((other, attribute)) = self.present.duplicate_of(key) {
+            notes.push(format!(
+                "key {:#018x} has the same {attribute} now, so programs will find both",
+                other.0
+            ));
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Deleted keys and users in memory, with their indexes. [`crate::deletion`] has the model.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+
+use crate::clock::ClusterTime;
+use crate::deletion::{DeletedKey, DeletedUser};
+use crate::limits::{DELETED_BYTES_PER_OWNER_MAX, DELETED_KEYS_PER_OWNER_MAX};
+use crate::{CompleteObject, Handle, Object, Principal, Role, State, UserId};
+
+#[derive(Default)]
+pub(crate) struct DeletedTable {
+    /// Each with the length of its stored record.
+    keys: BTreeMap<Handle, (DeletedKey, usize)>,
+    /// For each object and record of a deleted key: that key's id.
+    parts: BTreeMap<Handle, Handle>,
+    by_owner: BTreeMap<UserId, OwnerIndex>,
+    by_running_deadline_ms: BTreeSet<(u64, Handle)>,
+    pub(crate) users: BTreeMap<UserId, DeletedUser>,
+}
+
+#[derive(Default)]
+struct OwnerIndex {
+    by_lifetime_ms: BTreeSet<(u64, Handle)>,
+    bytes: usize,
+}
+
+impl DeletedTable {
+    pub(crate) fn get(&self, id: Handle) -> Option<&DeletedKey> {
+        self.keys.get(&id).map(|(key, _)| key)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &DeletedKey> {
+        self.keys.values().map(|(key, _)| key)
+    }
+
+    /// The deleted key that has this object or record.
+    pub(crate) fn holder(&self, part: Handle) -> Option<&DeletedKey> {
+        self.get(*self.parts.get(&part)?)
+    }
+
+    pub(crate) fn object(&self, handle: Handle) -> Option<&CompleteObject> {
+        self.holder(handle)?.set.objects.iter().find(|it| it.object.handle == handle)
+    }
+
+    pub(crate) fn highest_handle(&self) -> Option<Handle> {
+        self.parts.keys().next_back().copied()
+    }
+
+    /// An owner's deleted keys, the shortest-lived first.
+    pub(crate) fn owned_by(&self, owner: UserId) -> impl Iterator<Item = Handle> {
+        self.by_owner.get(&owner).into_iter().flat_map(|it| &it.by_lifetime_ms).map(|(_, id)| *id)
+    }
+
+    /// The key that must go because its owner has too many.
+    pub(crate) fn excess(&self, owner: UserId) -> Option<Handle> {
+        let OwnerIndex { by_lifetime_ms, bytes } = self.by_owner.get(&owner)?;
+        let is_over = by_lifetime_ms.len() > DELETED_KEYS_PER_OWNER_MAX
+            || *bytes > DELETED_BYTES_PER_OWNER_MAX;
+        self.owned_by(owner).next().filter(|_| is_over)
+    }
+
+    pub(crate) fn due_keys(&self, now: ClusterTime) -> impl Iterator<Item = Handle> {
+        let reached = self.by_running_deadline_ms.range(..=(now.running_ms, Handle(u64::MAX)));
+        let has_ended =
+            move |id: &Handle| self.get(*id).is_some_and(|it| it.retention.has_ended(now));
+        reached.map(|(_, id)| *id).filter(has_ended)
+    }
+
+    pub(crate) fn due_users(&self, now: ClusterTime) -> impl Iterator<Item = UserId> {
+        let ended = self.users.values().filter(move |user| user.retention.has_ended(now));
+        ended.map(|user| user.id).filter(|id| !self.by_owner.contains_key(id))
+    }
+
+    /// The latest running time that a destruction waits for; 0 if none does.
+    pub(crate) fn last_running_deadline_ms(&self) -> u64 {
+        let of_users = self.users.values().map(|user| user.retention.ends.running_ms);
+        let of_keys = self.by_running_deadline_ms.last().map(|(running_ms, _)| *running_ms);
+        of_users.chain(of_keys).max().unwrap_or(0)
+    }
+
+    pub(crate) fn put(&mut self, key: DeletedKey, bytes: usize) {
+        let id = key.id;
+        self.remove(id);
+        self.parts.extend(key.set.handles().map(|part| (part, id)));
+        let owner = self.by_owner.entry(key.owner).or_default();
+        owner.by_lifetime_ms.insert((key.lifetime_ms, id));
+        owner.bytes += bytes;
+        self.by_running_deadline_ms.insert((key.retention.ends.running_ms, id));
+        self.keys.insert(id, (key, bytes));
+    }
+
+    pub(crate) fn remove(&mut self, id: Handle) -> Option<DeletedKey> {
+        let (key, bytes) = self.keys.remove(&id)?;
+        key.set.handles().for_each(|part| _ = self.parts.remove(&part));
+        if let Some(owner) = self.by_owner.get_mut(&key.owner) {
+            owner.by_lifetime_ms.remove(&(key.lifetime_ms, id));
+            owner.bytes -= bytes;
+            if owner.by_lifetime_ms.is_empty() {
+                self.by_owner.remove(&key.owner);
+            }
+        }
+        self.by_running_deadline_ms.remove(&(key.retention.ends.running_ms, id));
+        Some(key)
+    }
+}
+
+impl State {
+    /// How long deleted keys are kept, in seconds. `None` if nobody has chosen that, which keeps none.
+    #[must_use]
+    pub fn keep_deleted_seconds(&self) -> Option<u64> {
+        self.topology.as_ref()?.keep_deleted_seconds
+    }
+
+    /// The deleted keys above `after` that `who` may list: its own, or for an admin all.
+    pub fn deleted_keys(
+        &self,
+        who: &Principal,
+        after: Handle,
+    ) -> impl Iterator<Item = &DeletedKey> {
+        let keys = self.deleted.keys.range((Excluded(after), Unbounded)).map(|(_, (key, _))| key);
+        keys.filter(move |key| key.is_visible_to(who))
+    }
+
+    /// How many deleted keys are kept.
+    #[must_use]
+    pub fn deleted_key_count(&self) -> usize {
+        self.deleted.keys.len()
+    }
+
+    /// How many deleted keys have been destroyed early, because their owner had too many.
+    #[must_use]
+    pub fn displaced_key_count(&self) -> u64 {
+        self.progress.displaced_keys
+    }
+
+    /// The deleted users that are kept, by number.
+    pub fn deleted_users(&self) -> impl Iterator<Item = &DeletedUser> {
+        self.deleted.users.values()
+    }
+
+    /// The user of this name and role that was deleted last.
+    #[must_use]
+    pub fn deleted_user(&self, name: &str, role: Role) -> Option<&DeletedUser> {
+        let named =
+            self.deleted_users().filter(|it| it.role == role && it.name.eq_ignore_ascii_case(name));
+        named.max_by_key(|user| user.retention.deleted_ms)
+    }
+
+    /// The name of a live or deleted user.
+    #[must_use]
+    pub fn owner_name(&self, id: UserId) -> Option<&str> {
+        let deleted = || self.deleted.users.get(&id).map(|user| &*user.name);
+        self.user(id).map(|user| &*user.name).or_else(deleted)
+    }
+
+    /// Whether the period of a deleted key or user has ended.
+    #[must_use]
+    pub fn has_expired_deletions(&self, now: ClusterTime) -> bool {
+        self.deleted.due_keys(now).next().is_some() || self.deleted.due_users(now).next().is_some()
+    }
+
+    /// A live or deleted object. Only these have a blob.
+    #[must_use]
+    pub fn stored_object(&self, handle: Handle) -> Option<&Object> {
+        self.object(handle).or_else(|| self.deleted.object(handle).map(|it| &it.object))
+    }
+
+    /// All such objects above `after`, by rising handle.
+    pub fn stored_objects_after(&self, after: Handle) -> impl Iterator<Item = &Object> {
+        let parts = self.deleted.parts.range((Excluded(after), Unbounded));
+        let deleted = parts.filter_map(|(part, _)| Some(&self.deleted.object(*part)?.object));
+        let (mut live, mut deleted) = (self.objects_after(after).peekable(), deleted.peekable());
+        std::iter::from_fn(move || {
+            let is_next = |it: &&Object| live.peek().is_none_or(|live| it.handle < live.handle);
+            deleted.next_if(is_next).or_else(|| live.next())
+        })
+    }
+
+    /// How many such objects there are.
+    #[must_use]
+    pub fn stored_object_count(&self) -> usize {
+        self.object_count() + self.deleted.iter().map(|key| key.set.objects.len()).sum::<usize>()
+    }
+
+    /// Whether a live or deleted object or record has this handle.
+    pub(crate) fn is_handle_taken(&self, handle: Handle) -> bool {
+        self.object(handle).is_some()
+            || self.user_records.get(handle).is_some()
+            || self.deleted.parts.contains_key(&handle)
+    }
+}

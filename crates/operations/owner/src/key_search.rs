@@ -1,0 +1,44 @@
+//! Has a member look for keys in a backup, for `strongroom backup find` and `rescue`.
+
+use std::path::Path;
+
+use strongroom_hsm::describe_backup;
+use strongroom_kit::RecoveryKit;
+use strongroom_kit::verification::verify_backup;
+use strongroom_provisioner::admin::BackupTransfer;
+use strongroom_provisioner::directory::OwnerDir;
+use strongroom_provisioner::operations::drill::{kit_file_key, kit_of_backup};
+use strongroom_provisioner::reconcile::members::connect_to_leader;
+use strongroom_provisioner::{Error, Result, usage};
+use strongroom_wire::backup::{FoundKeys, KeySearch};
+
+/// The keys of the backup in `file` that `search` names. Without the kit, the cluster must still have the masking key of
+/// that backup.
+///
+/// # Errors
+/// If the backup does not open, is damaged, or is not this cluster's.
+pub fn search(
+    owner_dir: &OwnerDir,
+    kit: Option<&RecoveryKit>,
+    file: &Path,
+    search: KeySearch,
+) -> Result<FoundKeys> {
+    let header = describe_backup(file).map_err(Error::file(file))?;
+    let kit = kit.map(|kit| kit_of_backup(kit, &header));
+    let file_key = kit.map(|kit| kit_file_key(kit, file)).transpose()?;
+    let transfer = BackupTransfer {
+        file_key: file_key.as_ref(),
+        search: Some(search),
+        ..BackupTransfer::default()
+    };
+    let (mut leader, _) = connect_to_leader(owner_dir, &owner_dir.description()?.hsms)?;
+    let contents = leader.transfer_backup(file, &transfer)?;
+    if let Some(kit) = kit {
+        // Anyone can seal a file to the kit's public key.
+        let former_ca = kit.predecessor().map(|it| &it.customer_ca().certificate);
+        verify_backup(&contents, (&kit.customer_ca().certificate, former_ca), kit.cluster_id())?;
+    }
+    contents.found.ok_or_else(|| {
+        usage!("this needs version 0.5.0 on all servers: run `strongroom upgrade` first")
+    })
+}
