@@ -1,5 +1,6 @@
-//! A million token objects in one HSM: how long searches take at the client, how much memory the HSM needs, how soon it
-//! serves again after a stop, and how long a second HSM takes to join.
+//! A million token objects and a full set of deleted keys in one HSM: how long searches take at the client, how much
+//! memory the HSM needs, how soon it serves again after a stop, how long a second HSM takes to join, and how fast three
+//! then delete and make keys.
 //!
 //! The objects are made as any application makes them, by C_GenerateKey and C_GenerateKeyPair from many threads: each
 //! is authorised, masked, agreed on, and on disk. `STRONGROOM_BENCH_OBJECTS` says how many, if a million is too many
@@ -13,13 +14,15 @@ use std::time::{Duration, Instant};
 
 use cryptoki_sys::*;
 use serde_json::{Value, json};
-use strongroom_tests::{Module, Region, attribute, bytes, plain, stop};
+use strongroom_tests::{Called, Module, Region, attribute, bytes, plain, stop};
 
 use crate::module::{LoggedIn, text};
 use crate::report::{budget, me};
 
 /// As many as a cluster may have, less some room for what a test adds.
 const OBJECTS: u64 = 999_000;
+/// Twice as many as the cluster keeps for one owner.
+const DELETED: u64 = 20_000;
 /// The P-256 pairs among them: few, so that a search by class and key type is selective.
 const PAIRS: u64 = 50;
 const THREADS: usize = 16;
@@ -56,6 +59,9 @@ fn objects() -> Result<Value, String> {
     let count = count()?;
     let mut region = Region::up("bench-objects");
     let empty = memory(region.process())?.now;
+    region.admin("cluster deletion-policy set --keep 7d").ok();
+    child(&region, "--objects-create", DELETED)?;
+    child(&region, "--objects-delete", DELETED)?;
     let begun = Instant::now();
     child(&region, "--objects-fill", count)?;
     let fill = begun.elapsed().as_secs_f64();
@@ -104,14 +110,25 @@ fn objects() -> Result<Value, String> {
     region.wait_until_equal();
     let join = begun.elapsed().as_secs_f64();
     println!("a second HSM joins: {join:.1} s until it is equal and serves");
+    region.resize(3);
+    region.wait_until_equal();
+    let per_second = |what| {
+        let (begun, keys) = (Instant::now(), DELETED.min(count - 2 * PAIRS));
+        child(&region, what, keys).map(|_| rate(keys, begun.elapsed().as_secs_f64()))
+    };
+    let (deletions, creations) = (per_second("--objects-delete")?, per_second("--objects-create")?);
+    println!(
+        "three HSMs, {THREADS} threads: {deletions:.0} keys found and deleted a second, {creations:.0} made"
+    );
 
     budget("find by an indexed attribute, median, µs ≤ 1,000", slowest, |us| us <= 1000.0);
     let million = |bytes: u64| mib(bytes) * 1e6 / count.max(1) as f64;
     budget("memory, MiB a million objects ≤ 1,024", million(most), |mib| mib <= 1024.0);
+    budget("durable AES keys, 3 HSMs: ≥ 1,500/s", creations, |rate| rate >= 1500.0);
     budget("start until it serves, s ≤ 10", restart, |s| s <= 10.0);
     Ok(json!({
         "objects": count, "fill_seconds": fill, "stop_seconds": stopped, "start_seconds": restart,
-        "join_seconds": join, "searches": searches,
+        "join_seconds": join, "searches": searches, "deletions_per_second": deletions, "creations_per_second": creations,
         "memory_bytes": {
             "empty": empty, "filled": filled.now, "filled_peak": filled.peak,
             "restarted": restarted.now, "restarted_peak": restarted.peak, "searched": searched.now,
@@ -170,6 +187,8 @@ pub(crate) fn child_main(what: &str, arguments: &[String]) -> Result<(), String>
     let logged_in = LoggedIn::open(Path::new(module), pin)?;
     match what {
         "--objects-fill" => fill(&logged_in, count)?,
+        "--objects-create" => create_keys(&logged_in.module, count)?,
+        "--objects-delete" => delete_keys(&logged_in.module, count)?,
         "--objects-look" => println!("{}", look(&logged_in, count)?),
         _ => println!("{}", list(&logged_in)?),
     }
@@ -184,37 +203,53 @@ fn id(number: u64) -> [u8; 8] {
     number.to_be_bytes()
 }
 
-/// Makes AES keys with a label and an identifier of their own each, and the pairs.
-fn fill(logged_in: &LoggedIn, count: u64) -> Result<(), String> {
-    let module = &logged_in.module;
+/// Calls `work` for each number below `count`, from many threads with a session each.
+fn in_threads(
+    module: &Module,
+    count: u64,
+    work: impl Fn(CK_SESSION_HANDLE, u64) -> Called + Sync,
+) -> Result<(), String> {
     let next = AtomicU64::new(0);
-    let keys = count - 2 * PAIRS;
-    let work = || -> Result<(), String> {
-        let session = module.session().map_err(text)?;
-        let length: CK_ULONG = 32;
-        loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            if number >= keys {
-                return Ok(());
-            }
-            let (label, id) = (label(number), id(number));
-            let template = [
-                attribute(CKA_VALUE_LEN, &length),
-                attribute(CKA_TOKEN, &CK_TRUE),
-                attribute(CKA_ENCRYPT, &CK_TRUE),
-                attribute(CKA_DECRYPT, &CK_TRUE),
-                bytes(CKA_LABEL, label.as_bytes()),
-                bytes(CKA_ID, &id),
-            ];
-            module.generate(session, plain(CKM_AES_KEY_GEN), &template).map_err(text)?;
-        }
+    let worker = || {
+        let session = module.session()?;
+        let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        numbers.take_while(|number| *number < count).try_for_each(|number| work(session, number))
     };
     std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..THREADS).map(|_| scope.spawn(work)).collect();
+        let workers: Vec<_> = (0..THREADS).map(|_| scope.spawn(worker)).collect();
         workers
             .into_iter()
-            .try_for_each(|w| w.join().unwrap_or_else(|_| Err("a thread panicked".into())))
-    })?;
+            .try_for_each(|it| it.join().map_err(|_| "a thread panicked")?.map_err(text))
+    })
+}
+
+/// Makes AES keys with a label and an identifier of their own each.
+fn create_keys(module: &Module, count: u64) -> Result<(), String> {
+    in_threads(module, count, |session, number| {
+        let (label, id, length): (_, _, CK_ULONG) = (label(number), id(number), 32);
+        let template = [
+            attribute(CKA_VALUE_LEN, &length),
+            attribute(CKA_TOKEN, &CK_TRUE),
+            attribute(CKA_ENCRYPT, &CK_TRUE),
+            attribute(CKA_DECRYPT, &CK_TRUE),
+            bytes(CKA_LABEL, label.as_bytes()),
+            bytes(CKA_ID, &id),
+        ];
+        module.generate(session, plain(CKM_AES_KEY_GEN), &template).map(drop)
+    })
+}
+
+fn delete_keys(module: &Module, count: u64) -> Result<(), String> {
+    in_threads(module, count, |session, number| {
+        let found = module.find_all(session, &[bytes(CKA_ID, &id(number))])?;
+        module.destroy(session, found.first().copied().unwrap_or(CK_INVALID_HANDLE))
+    })
+}
+
+/// Makes the AES keys and the pairs.
+fn fill(logged_in: &LoggedIn, count: u64) -> Result<(), String> {
+    let module = &logged_in.module;
+    create_keys(module, count - 2 * PAIRS)?;
     let session = module.session().map_err(text)?;
     for number in 0..PAIRS {
         module.p256_pair(session, Some(&format!("pair-{number}"))).map_err(text)?;

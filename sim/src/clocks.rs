@@ -127,7 +127,7 @@ fn has_record(state: &State, name: &str) -> bool {
     state.user_records(owner, "", name).next().is_some_and(|record| record.name == name)
 }
 
-fn any_state(world: &World, test: impl Fn(&State) -> bool) -> bool {
+pub(crate) fn any_state(world: &World, test: impl Fn(&State) -> bool) -> bool {
     let hsms = world.hsms();
     hsms.iter().filter_map(|hsm| hsm.running()).any(|running| test(&running.node.state().read()))
 }

@@ -20,6 +20,7 @@ pub mod client;
 pub mod clocks;
 pub mod cluster;
 mod credentials;
+mod deletions;
 pub mod departures;
 pub mod disasters;
 pub mod disk;

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::bindings::{BindingHistory, BindingManager, BoundProgram};
+use crate::deletions::{self, KeyOwners};
 use crate::faults::{Fault, FaultInjector};
 use crate::history::Totals;
 use crate::invariants::{final_checks, watch};
@@ -46,6 +47,8 @@ pub struct Scenario {
     unsettled: u8,
     /// Programs that log in by a token or a key; an admin then adds and removes bindings.
     bound_programs: u8,
+    /// Programs that delete, undelete, purge and transfer keys.
+    key_owners: u8,
     /// How long faults are caused, in milliseconds of virtual time.
     troubled_ms: u64,
     /// Kills the leader this many times, instead of all other faults.
@@ -68,6 +71,7 @@ const CALM: Scenario = Scenario {
     guessers: 2,
     unsettled: 0,
     bound_programs: 0,
+    key_owners: 0,
     troubled_ms: 4_000,
     leaders_killed: 0,
     owner_tasks: 0,
@@ -148,6 +152,16 @@ pub const SCENARIOS: &[Scenario] = &[
             Fault::PowerCut,
         ],
         guessers: 0,
+        troubled_ms: 20_000,
+        ..CALM
+    },
+    Scenario {
+        name: "deletions",
+        about: "keys are deleted, undeleted, purged and transferred, while HSMs crash and clocks jump",
+        faults: &[Fault::ClockJump, Fault::Crash, Fault::CrashLeader, Fault::PowerCut, Fault::Part],
+        key_users: 1,
+        guessers: 0,
+        key_owners: 2,
         troubled_ms: 20_000,
         ..CALM
     },
@@ -475,6 +489,7 @@ impl Scenario {
         world.network.set_conditions(NetworkConditions::FAIR);
         world.network.set_sites(SiteLayout::One);
         world.trace.note("the troubles are over");
+        deletions::check_periods_end(&world).await;
         final_checks(&world, &pool).await;
         Vec::new()
     }
@@ -528,6 +543,12 @@ impl Scenario {
                 });
                 machine += 1;
             }
+        }
+        for _ in 0..self.key_owners {
+            let owners = KeyOwners::new(world, &mut machine);
+            programs.spawn(async move {
+                lockstep::run("key owners", move || owners.work(until_ms)).await;
+            });
         }
         if self.guessers > 0 {
             let accounts = Accounts::default();

@@ -103,6 +103,20 @@ pub(crate) fn encrypt_zeros(handle: u64) -> Operation {
     Operation::Encrypt(encrypt)
 }
 
+/// Makes an AES token key.
+pub(crate) fn generate_key(label: &str) -> Operation {
+    let attributes = vec![
+        attribute(CKA_TOKEN, &[1]),
+        attribute(CKA_VALUE_LEN, &32_u64.to_le_bytes()),
+        attribute(CKA_ENCRYPT, &[1]),
+        attribute(CKA_LABEL, label.as_bytes()),
+    ];
+    Operation::GenerateKey(message::GenerateKey {
+        mechanism: Some(Mechanism { kind: CKM_AES_KEY_GEN, parameter: None }),
+        template: Some(Template { attributes }),
+    })
+}
+
 fn attribute(kind: u64, value: &[u8]) -> Attribute {
     let mut attribute = Attribute::default();
     attribute.kind = kind;
@@ -203,19 +217,7 @@ impl KeyUser {
     fn create(&mut self) {
         self.made += 1;
         let label = format!("c{}-{}", self.machine, self.made);
-        let name = label.clone();
-        let called = self.client.call(&move || {
-            let attributes = vec![
-                attribute(CKA_TOKEN, &[1]),
-                attribute(CKA_VALUE_LEN, &32_u64.to_le_bytes()),
-                attribute(CKA_ENCRYPT, &[1]),
-                attribute(CKA_LABEL, name.as_bytes()),
-            ];
-            Operation::GenerateKey(message::GenerateKey {
-                mechanism: Some(Mechanism { kind: CKM_AES_KEY_GEN, parameter: None }),
-                template: Some(Template { attributes }),
-            })
-        });
+        let called = self.client.call(&|| generate_key(&label));
         let until = match (&called.outcome(), called.status()) {
             (Some(Outcome::Object(reply)), _) => {
                 self.pool.add(&label, reply.handle);

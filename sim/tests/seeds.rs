@@ -84,6 +84,11 @@ fn nothing_is_done_under_a_login_that_has_ended() {
 }
 
 #[test]
+fn deleted_keys_are_unusable_and_kept_for_their_period() {
+    holds("deletions", 1..6);
+}
+
+#[test]
 fn bound_logins_end_with_their_age_or_binding() {
     holds("bindings", 1..4);
 }

@@ -1,10 +1,9 @@
 """Keys and users go from a cluster to one that was restored from its backup, by `key replicate` and
 `user replicate`, as AWS's users have them."""
 
-import base64
-from pathlib import Path
-
 from region import *
+
+from approvals import Approvers, ask
 
 write_region_file(backups={"fleet": os.path.join(DIR, "fleet")})
 os.environ.update(AWS_ACCESS_KEY_ID=KEYS["admin"][0], AWS_SECRET_ACCESS_KEY=KEYS["admin"][1])
@@ -26,61 +25,23 @@ def replicate(*words, who):
     return said["data"]
 
 
-def ask(session, command, error_code=0):
-    """One command of an interactive session: the data of its answer."""
-    print(command, file=session.stdin, flush=True)
-    text = ""
-    for line in session.stdout:
-        text += line
-        if line == "}\n":
-            break
-    answer = json.loads(text)
-    assert answer["error_code"] == error_code, (command, answer)
-    return answer["data"]
-
-
-def signature(name, approval_data):
-    command = ["openssl", "dgst", "-sha256", "-sign", f"{DIR}/approver-{name}.key"]
-    return base64.b64encode(subprocess.check_output(command, input=base64.b64decode(approval_data))).decode()
-
-
-def signed_token(session, cluster, service, *names):
-    path = Path(DIR, f"{cluster}.token")
-    path.unlink(missing_ok=True)
-    ask(session, f"quorum token-sign generate --service {service} --token {path} --cluster-id {cluster}")
-    token = json.loads(path.read_text())
-    if service == "registration":
-        token["tokens"][0]["signed"] = signature(names[0], token["tokens"][0]["approval_data"])
-    else:
-        token["signatures"] = [
-            {"username": name, "role": "admin", "signature": signature(name, token["approval_data"])} for name in names]
-    path.write_text(json.dumps(token))
-    return path
-
-
 def replicate_under_quorum(session):
     """With a `user` quorum of 2 in both clusters, an admin needs a token of each."""
-    admins = ["second", "admin"]
-    for name in admins:
-        key = f"{DIR}/approver-{name}"
-        subprocess.run(["openssl", "genrsa", "-out", f"{key}.key", "2048"], check=True)
-        subprocess.run(["openssl", "rsa", "-in", f"{key}.key", "-pubout", "-out", f"{key}.pem"], check=True)
+    admins, approvers = ["second", "admin"], Approvers(DIR)
     run(old, "user", "create", "--username", "late", "--role", "crypto-user", "--password", "late-password", who=ADMIN)
     run(old, "key", "generate-symmetric", "aes", "--label", "late", "--key-length-bytes", "32", who=zoe)
     for cluster in [old, new]:
         run(cluster, "user", "create", "--username", "second", "--role", "admin", "--password", "admin-password", who=ADMIN)
         for name in admins:
             ask(session, f"login --username {name} --role admin --password admin-password --cluster-id {cluster}")
-            token = signed_token(session, cluster, "registration", name)
-            ask(session, f"user change-quorum token-sign register --public-key {DIR}/approver-{name}.pem "
-                         f"--signed-token {token} --cluster-id {cluster}")
+            approvers.register(session, name, options=f"--cluster-id {cluster}")
             if name == "second":
                 ask(session, f"logout --cluster-id {cluster}")
         ask(session, f"quorum token-sign set-quorum-value --service user --value 2 --cluster-id {cluster}")
     for what in ["user replicate --username late --role crypto-user", "key replicate --filter attr.label=late"]:
         command = f"{what} --source-cluster-id {old} --destination-cluster-id {new}"
         assert "source cluster with --approval" in ask(session, command, error_code=1)
-        source, destination = (signed_token(session, cluster, "user", *admins) for cluster in [old, new])
+        source, destination = (approvers.token(session, "user", *admins, options=f"--cluster-id {it}") for it in [old, new])
         ask(session, f"{command} --approval {source} --destination-approval {destination}")
 
 

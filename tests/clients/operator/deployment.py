@@ -9,6 +9,7 @@ from pathlib import Path
 
 from command import execute
 from harness import ADMIN_PIN, USER_PIN
+from key_lifecycle import KeyLifecycle
 from ledger import Ledger
 from report import ENFORCED, log
 
@@ -80,7 +81,8 @@ class Deployment:
     """Whether commands may run from copies of the directory."""
 
     def __init__(self):
-        self.ledger = Ledger(self.pin)
+        self.lifecycle = KeyLifecycle(self)
+        self.ledger = Ledger(self.pin, self.lifecycle.forget_since)
         self.hsms, self.members, self.faults = {}, [], []
         self.takes_changes = True
         self.needs_cure = False

@@ -13,8 +13,8 @@ from report import log, require
 
 
 class Ledger:
-    def __init__(self, pin):
-        self.pin, self.application = pin, None
+    def __init__(self, pin, on_excuse):
+        self.pin, self.on_excuse, self.application = pin, on_excuse, None
         self.acknowledged, self.ciphertexts = {}, {}
         self.excused_since = math.inf
         Path("ledger").touch()
@@ -50,6 +50,7 @@ class Ledger:
     def excuse_since(self, moment):
         """recovery.md allows the loss of the keys from `moment` on. Those that the next probe finds count again."""
         self.excused_since = min(self.excused_since, moment)
+        self.on_excuse(moment)
 
     def probe(self, config, seconds):
         """Whether a new program can make a key. If so, it must find every key."""

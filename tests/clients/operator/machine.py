@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 from harness import Server, wait_for
@@ -25,6 +26,8 @@ class Machine(Server):
         self.installed = Path(f"machine-{number}/strongroom").absolute()
         self.installed.parent.mkdir()
         self.install(program)
+        self.clock = self.installed.with_name("clock")
+        self.clock.write_bytes(bytes(8))
         self.holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec sleep infinity"], stdout=subprocess.PIPE)
         self.holder.stdout.readline()
         self.inside = ["nsenter", f"--target={self.holder.pid}", "--net"]
@@ -40,6 +43,11 @@ class Machine(Server):
         self.installed.unlink(missing_ok=True)
         os.link(program, self.installed)
 
+    def set_clock(self, offset_seconds):
+        # In place: the programs have mapped the file.
+        with self.clock.open("r+b") as file:
+            file.write(offset_seconds.to_bytes(8, sys.byteorder, signed=True))
+
     def runs(self, program):
         return os.path.samefile(f"/proc/{self.process.pid}/exe", program)
 
@@ -50,7 +58,8 @@ class Machine(Server):
             self.first_disk = None
         with self.log.open("ab") as log:
             command = [*self.inside, self.installed, "server", "--dir", self.dir, *self.options]
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log)
+            env = {**os.environ, "LD_PRELOAD": os.environ["CLOCK_LIBRARY"], "CLOCK_FILE": str(self.clock)}
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log, env=env)
         wait_for(f"{self} listens", lambda: self.process.poll() is not None or self.is_listening())
         assert self.process.poll() is None, self.log.read_text()
 

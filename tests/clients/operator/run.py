@@ -69,7 +69,8 @@ def run_seed(seed):
 options = parse_options()
 seeds = [first + offset for first in options.seed for offset in range(options.seeds)]
 root = Path(tempfile.mkdtemp(prefix="operator-"))
-programs = {"STRONGROOM": copy_programs(options.programs, "current")}
+programs = {"STRONGROOM": copy_programs(options.programs, "current"), "CLOCK_LIBRARY": str(root / "clock.so")}
+subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", HERE.parent / "control/clock.c", "-o", programs["CLOCK_LIBRARY"]], check=True)
 if options.released:
     programs["RELEASED_PROGRAM"] = copy_programs(options.released, "released")
 failed = []

@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import signal
+import time
 from pathlib import Path
 
 import common_actions
@@ -133,6 +134,17 @@ def wrong_dns(cluster, random):
                  may_stop_changes=True, steps_left=1)
 
 
+def clock_jump(cluster, random):
+    """All clocks pass the end of the deleted keys' period for a few seconds."""
+    if not cluster.is_calm() or cluster.is_mixed:
+        return None
+    for offset_seconds in [2 * 86400, 0]:
+        for machine in cluster.machines.values():
+            machine.set_clock(offset_seconds)
+        time.sleep(3)
+    return "all clocks were two days ahead for a moment"
+
+
 PASSING_FAULTS = [(5, power_off), (1, freeze), (2, cut_off), (2, block_peers), (3, crash)]
 FAULTS = [*PASSING_FAULTS, (2, power_off), (1, reboot_all), (4, wipe), (3, roll_back), (3, clone), (2, silent_dns), (2, wrong_dns),
-          (3, common_actions.wrong_passwords)]
+          (3, common_actions.wrong_passwords), (5, clock_jump)]

@@ -208,4 +208,5 @@ def step(deployment, random):
     else:
         is_protected = run_commands(deployment, random)
     check(deployment, is_protected)
+    deployment.lifecycle.step(random)
     deployment.after_step(random)

@@ -7,8 +7,8 @@ use strongroom_tests::{Program, Scratch, conda, kept, program, python_with};
 use crate::control::python;
 
 const ON_THE_API: [&str; 4] = ["control", "events", "hosts", "region-backups"];
-const ON_CLUSTERS: [&str; 7] =
-    ["audit", "backups", "cluster", "ownership", "recovery", "seal", "up"];
+const ON_CLUSTERS: [&str; 8] =
+    ["audit", "backups", "cluster", "deleted-keys", "ownership", "recovery", "seal", "up"];
 
 /// The runner; its further arguments name the pages.
 pub(crate) fn pages(scratch: &Scratch) -> Program {

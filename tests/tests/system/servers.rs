@@ -183,6 +183,11 @@ fn commands_name_a_childs_panic_and_its_log() {
 }
 
 #[test]
+fn deleted_keys_come_back_and_keys_get_a_new_owner() {
+    run("deletions");
+}
+
+#[test]
 fn backups_follow_changes_and_show_the_exposure() {
     run("backups_on_change");
 }

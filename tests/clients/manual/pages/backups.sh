@@ -44,9 +44,16 @@ strongroom backup create --dir prod
 start_server 4
 run_with $KIT --yes
 STRONGROOM_CONFIG=$HOME/staging/client.json cloudhsm-cli key list | grep payroll
-@ --replicate-to
+@ backup find
+destroy_payroll() { key delete --filter attr.label=payroll; as_admin key purge --filter attr.label=payroll; }
 strongroom backup fetch --dir prod --out older.backup
-key delete --filter attr.label=payroll
+destroy_payroll
+run | grep 'missing in the cluster'
+@ backup rescue
+run_with $KIT --yes --admin-password-file password
+key list | grep payroll
+@ --replicate-to
+destroy_payroll
 start_server 5
 run_with $KIT --yes
 @ key replicate
