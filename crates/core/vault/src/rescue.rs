@@ -115,11 +115,7 @@ impl State {
             || self.user_records.iter().chain(self.deleted.iter().flat_map(|it| &it.set.records));
         let held = BTreeSet::from_iter(records().flat_map(|it| &it.keys).map(|key| key.handle));
         let plain = || self.stored_objects_after(Handle(0)).filter(|it| !held.contains(&it.handle));
-        let first = |it: &Object| match self.deleted.object(it.handle) {
-            Some(deleted) => deleted.first_version(),
-            None => self.first_version(it.handle),
-        };
-
+        let first = |it: &Object| self.stored_first_version(it.handle);
         let mut firsts = BTreeSet::from_iter(plain().filter(|it| is_named(it)).map(first));
         let is_account = |it: &&Object| {
             (self.is_guarded(it.handle)
@@ -169,6 +165,8 @@ struct RescuePlanner<'a> {
     backup: &'a State,
     /// The present handles of the backup's objects that matter here.
     located: BTreeMap<ObjectId, Handle>,
+    /// The present first versions of the keys of which the cluster has a version, by the backup's.
+    families: BTreeMap<Handle, Handle>,
     /// New handles, by the backup's.
     changed: BTreeMap<Handle, Handle>,
 }
@@ -180,8 +178,12 @@ impl<'a> RescuePlanner<'a> {
         let ids =
             BTreeSet::from_iter(related.filter_map(|it| backup.stored_object(it)).map(|it| it.id));
         let found = present.stored_objects_after(Handle(0)).filter(|it| ids.contains(&it.id));
-        let located = found.map(|it| (it.id, it.handle)).collect();
-        Self { present, backup, located, changed: BTreeMap::new() }
+        let located: BTreeMap<_, _> = found.map(|it| (it.id, it.handle)).collect();
+        let family = |it: &CompleteObject| {
+            Some((it.first_version(), present.stored_first_version(*located.get(&it.object.id)?)))
+        };
+        let families = sets.iter().flat_map(|set| &set.objects).filter_map(family).collect();
+        Self { present, backup, located, families, changed: BTreeMap::new() }
     }
 
     fn item(&mut self, original: ObjectSet) -> RescueItem {
@@ -245,7 +247,9 @@ impl<'a> RescuePlanner<'a> {
         if let Some(handle) = object.and_then(|it| self.located.get(&it.id)) {
             return *handle;
         }
-        if !(self.backup.is_handle_taken(old) && self.present.is_handle_taken(old)) {
+        if !(self.changed.contains_key(&old)
+            || (self.backup.is_handle_taken(old) && self.present.is_handle_taken(old)))
+        {
             return old;
         }
         self.new_handle(old)
@@ -283,12 +287,33 @@ impl<'a> RescuePlanner<'a> {
         set
     }
 
+    /// The present handle for a key's first version, which neither state may still have.
+    fn first_version(&mut self, key: &CompleteObject, owner: UserId) -> Handle {
+        let (first, present) = (key.first_version(), self.present);
+        if let Some(known) = self.families.get(&first) {
+            return *known;
+        }
+        // Another site may have given that handle to an unrelated key.
+        let live = present.version_numbers(first).filter_map(|(_, it)| present.object(it));
+        let deleted = present
+            .deleted
+            .iter()
+            .flat_map(|it| &it.set.objects)
+            .filter(|it| it.first_version() == first);
+        let mut holders = live.chain(deleted.map(|it| &it.object)).peekable();
+        let is_unrelated = holders.peek().is_some()
+            && holders.all(|it| (it.owner, &it.meta.label) != (owner, &key.object.meta.label));
+        let first_here = if is_unrelated { self.new_handle(first) } else { self.handle(first) };
+        *self.families.entry(first).or_insert(first_here)
+    }
+
     fn translate_object(
         &mut self,
         key: &mut CompleteObject,
         owner: UserId,
         notes: &mut Vec<String>,
     ) {
+        let first = self.first_version(key, owner);
         let CompleteObject { object, access, rules, ledger } = key;
         let old = object.handle;
         (object.handle, object.owner) = (self.handle(old), owner);
@@ -302,16 +327,7 @@ impl<'a> RescuePlanner<'a> {
             ancestors(&object.meta).map(|it| Ancestor { handle: self.handle(it.handle), ..it });
         let translated: Vec<_> = translated.collect();
         set_ancestors(&mut object.meta, translated);
-        if let Some(version) = &mut rules.version {
-            // The backup may lack the first version, and another site may have given its handle to an unrelated key.
-            let is_unrelated =
-                |it: &Object| (it.owner, &it.meta.label) != (owner, &object.meta.label);
-            let is_taken = self.backup.stored_object(version.first).is_none()
-                && self.present.stored_object(version.first).is_some_and(is_unrelated);
-            version.first =
-                if is_taken { self.new_handle(version.first) } else { self.handle(version.first) };
-        }
-
+        rules.version.iter_mut().for_each(|version| version.first = first);
         access.deleted_users.clear();
         for id in std::mem::take(&mut access.shared) {
             let name = self.backup.owner_name(id).unwrap_or_default();

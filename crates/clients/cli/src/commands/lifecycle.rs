@@ -116,39 +116,47 @@ fn find_one(
     criteria: &[FilterCriterion],
     all_versions: bool,
 ) -> Result<Vec<DeletedKeyInfo>> {
-    let (mut keys, others) = (find(session, criteria)?, find(session, &[])?);
-    if all_versions {
-        let families = BTreeSet::from_iter(keys.iter().map(|key| key.first_version));
-        keys = Vec::from_iter(
-            others.iter().filter(|key| families.contains(&key.first_version)).cloned(),
-        );
-    }
-    let pair = |key: &DeletedKeyInfo| (key.owner.clone(), key.key_type, key.check_value.clone());
-    let pairs = |keys: &[DeletedKeyInfo], class| {
-        BTreeSet::from_iter(
-            keys.iter().filter(|key| key.class == class && !key.check_value.is_empty()).map(pair),
-        )
-    };
-    let (private, public) = (pairs(&keys, CKO_PRIVATE_KEY), pairs(&keys, CKO_PUBLIC_KEY));
+    let (matched, all) = (find(session, criteria)?, find(session, &[])?);
+    let group = |key: &DeletedKeyInfo| if all_versions { key.first_version } else { key.id };
+    let groups = BTreeSet::from_iter(matched.iter().map(group));
+    let (keys, others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|key| groups.contains(&group(key)));
+    let (private, other_private) = (pairs(&keys, CKO_PRIVATE_KEY), pairs(&others, CKO_PRIVATE_KEY));
     let is_half =
         |key: &DeletedKeyInfo| key.class == CKO_PUBLIC_KEY && private.contains(&pair(key));
-    keys.retain(|key| !is_half(key));
-
+    match BTreeSet::from_iter(keys.iter().filter(|key| !is_half(key)).map(|key| key.first_version))
+        .len()
+    {
+        0 => bail!(
+            "No deleted key matches: see `key list-deleted`, and `key list` in case it is back already. If its period \
+             has ended, `strongroom backup find` looks for it in the backups"
+        ),
+        1 => {}
+        count => bail!(
+            "{count} deleted keys match: select one by its key-reference from `key list-deleted`"
+        ),
+    }
     // A private key may have been deleted on purpose.
-    if private.is_empty() && !pairs(&others, CKO_PRIVATE_KEY).is_disjoint(&public) {
+    if private.is_empty() && !pairs(&keys, CKO_PUBLIC_KEY).is_disjoint(&other_private) {
         eprintln!(
             "warning: this selects only a public key, and its private key is deleted too: see `key list-deleted`"
         );
     }
-    match BTreeSet::from_iter(keys.iter().map(|key| key.first_version)).len() {
-        0 => bail!(
-            "No deleted key matches: see `key list-deleted`, and `key list` in case it is back already. If its period has ended, `strongroom backup find` looks for it in the backups"
-        ),
-        1 => Ok(keys.into_iter().chain(others.into_iter().filter(is_half)).collect()),
-        matched => bail!(
-            "{matched} deleted keys match: select one by its key-reference from `key list-deleted`"
-        ),
-    }
+    // If a pair was imported twice, a public half may be the other one's.
+    let halves =
+        others.into_iter().filter(|key| is_half(key) && !other_private.contains(&pair(key)));
+    Ok(keys.into_iter().chain(halves).collect())
+}
+
+/// What the halves of a pair have in common: owner, key type and check value.
+type PairIdentity = (String, Option<u64>, Vec<u8>);
+
+fn pair(key: &DeletedKeyInfo) -> PairIdentity {
+    (key.owner.clone(), key.key_type, key.check_value.clone())
+}
+
+fn pairs(keys: &[DeletedKeyInfo], class: u64) -> BTreeSet<PairIdentity> {
+    keys.iter().filter(|key| key.class == class && !key.check_value.is_empty()).map(pair).collect()
 }
 
 fn shown(key: &DeletedKeyInfo) -> Value {

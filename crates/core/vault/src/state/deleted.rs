@@ -166,6 +166,13 @@ impl State {
         self.object(handle).or_else(|| self.deleted.object(handle).map(|it| &it.object))
     }
 
+    /// The handle of such an object's first version.
+    pub(crate) fn stored_first_version(&self, handle: Handle) -> Handle {
+        self.deleted
+            .object(handle)
+            .map_or_else(|| self.first_version(handle), CompleteObject::first_version)
+    }
+
     /// All such objects above `after`, by rising handle.
     pub fn stored_objects_after(&self, after: Handle) -> impl Iterator<Item = &Object> {
         let parts = self.deleted.parts.range((Excluded(after), Unbounded));

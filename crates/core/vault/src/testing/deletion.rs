@@ -255,3 +255,15 @@ fn rescue_changes_no_live_keys_schedule_or_name() {
     assert_eq!(Vec::from_iter(here.state.other_versions(second)), [first]);
     assert_eq!(here.state.due_rotation(u64::MAX), None);
 }
+
+#[test]
+fn rescued_key_does_not_join_the_versions_of_an_unrelated_one() {
+    let [(mut here, admin, alice), (mut there, ..)] = [vault(), vault()];
+    keep_for(&mut here, admin, 0);
+    let first = here.object(alice, labelled("other"));
+    let second = rotate(&mut here, alice, first, 2);
+    here.must(alice, Command::DestroyObject { handle: first });
+    there.object(alice, labelled("pay"));
+    rescue(&mut here, admin, &there.state, "pay");
+    assert_eq!((here.state.object_count(), here.state.other_versions(second).count()), (2, 0));
+}
