@@ -85,6 +85,7 @@ fn each_command_prints_what_the_guide_shows() {
     rules(&user);
     users_and_hsms(&user, &admin);
     governing::users(&user, &admin);
+    governing::deletions(&user, &admin);
     governing::quorum(&user, &admin);
     governing::cluster(&admin);
     TYPED.is_all_of("cloudhsm-cli-commands.md", "## ", &ELSEWHERE);

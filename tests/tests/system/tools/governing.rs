@@ -49,6 +49,32 @@ pub(crate) fn users(user: &Cli, admin: &Cli) {
     assert_shape(&admin.run(&format!("user delete {typist}")), shown);
 }
 
+/// Deleted keys and users, and transfers, which CloudHSM lacks.
+pub(crate) fn deletions(user: &Cli, admin: &Cli) {
+    assert_shape(&admin.run("cluster deletion-policy show"), r#"{"keep": "none"}"#);
+    assert_shape(&admin.run("cluster deletion-policy set --keep 12h"), r#"{"keep": "12h"}"#);
+    let (heir, gift) = ("--username heir --role crypto-user", "--filter attr.label=gift");
+    admin.run(&format!("user create {heir} --password heir-password"));
+    admin.run(&format!("user delete {heir}"));
+    assert_eq!(admin.run("user list-deleted")["users"][0]["username"], "heir");
+    assert_shape(
+        &admin.run(&format!("user undelete {heir} --password heir-password")),
+        r#"{"username": "heir", "role": "crypto-user", "not-restored": {"bindings": [], "approval-key": null}}"#,
+    );
+    user.run("key generate-symmetric aes --label gift --key-length-bytes 16");
+    user.run(&format!("key delete {gift}"));
+    let reference = user.run("key list-deleted")["matched_keys"][0]["key-reference"].clone();
+    assert_eq!(user.run(&format!("key undelete {gift}"))["keys"][0]["key-reference"], reference);
+    assert_eq!(
+        user.run(&format!("key transfer {gift} --username heir"))["key-references"][0],
+        reference
+    );
+    let owner = user.pin.split(':').next().expect("a name");
+    admin.run(&format!("user delete {heir} --keys-to {owner}"));
+    user.run(&format!("key delete {gift}"));
+    assert_eq!(admin.run(&format!("key purge {gift}"))["message"], "Key purged successfully");
+}
+
 /// CloudHSM User Guide, "quorum token-sign".
 pub(crate) fn quorum(user: &Cli, admin: &Cli) {
     let token = admin.region.scratch.file("shape.token");
