@@ -103,4 +103,11 @@ with case("recover_refuses_beside_a_successor"):
     wait_for("its HSM runs", lambda: survivor.metric("strongroom_hsm_up"))
     refused(f"another cluster with this id runs on {successor}", "recover", "--dir", "e", *KIT, "--yes")
 
+with case("recover_says_that_it_cannot_list_the_backups"):
+    successor.kill()
+    [directory] = Path("e-disk").glob("cluster-*")
+    directory.rename("moved")
+    directory.touch()
+    assert "can't list its backups" in strongroom("recover", "--dir", "e", *KIT, "--yes")
+
 finish("diverged_backups")

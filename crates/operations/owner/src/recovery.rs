@@ -14,17 +14,21 @@ use crate::{CommandEnvironment, OwnerSession};
 /// If another lineage runs: the recovered cluster's new key would take its clients.
 pub fn check(owner_dir: &OwnerDir, progress: &Progress) -> Result {
     let description = owner_dir.description()?;
-    let statuses = driver::in_parallel(&description.hsms, |hsm| {
+    let results = driver::in_parallel(&description.hsms, |hsm| {
         let mut admin = driver::connect(owner_dir, hsm)?;
-        if let Some(server) = ServerClient::of(owner_dir, hsm) {
-            server.refresh_backups();
-        }
-        admin.status()
+        let unlisted = ServerClient::of(owner_dir, hsm).filter(|it| !it.refresh_backups());
+        Ok((admin.status()?, unlisted.map(|it| it.location().to_string())))
     });
-    let Some(furthest) = statuses.iter().flatten().max_by_key(|it| it.backup_position) else {
+    let (statuses, unlisted): (Vec<_>, Vec<_>) = results.into_iter().flatten().unzip();
+    for server in unlisted.into_iter().flatten() {
+        progress.step(format_args!(
+            "! {server} can't list its backups, so one of them may have changes that the survivors lack"
+        ));
+    }
+    let Some(furthest) = statuses.iter().max_by_key(|it| it.backup_position) else {
         return Ok(());
     };
-    let reports = || statuses.iter().flatten().filter_map(|it| it.backups.as_ref());
+    let reports = || statuses.iter().filter_map(|it| it.backups.as_ref());
 
     let named = description.locations().map(ToString::to_string);
     let diverged = reports().flat_map(|it| &it.diverged).flat_map(|it| it.servers.clone());

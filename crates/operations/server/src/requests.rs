@@ -130,7 +130,7 @@ pub(crate) fn handle<'a>(
             backups.edit_notes(|notes| notes.dismissed.extend(names))?
         }
         ServerRequest::Probe => probe(server, &backups),
-        ServerRequest::RefreshBackups => backups.refresh_unless_busy(),
+        ServerRequest::RefreshBackups => backups.refresh_on_request()?,
         ServerRequest::ListBackupServers => {
             return Ok((ServerReply::Servers(backups.servers_of_all_lineages()?), follow_up));
         }
@@ -200,7 +200,8 @@ fn probe(server: &ServerSupervisor, backups: &ClusterBackups<'_>) {
             let _ = thread::Builder::new().spawn_scoped(scope, || lock(probe).run(server, true));
         }
         let _ = thread::Builder::new().spawn_scoped(scope, || {
-            backups.refresh_unless_busy();
+            // The probe and the schedule report a failure.
+            let _ = backups.refresh_on_request();
             backups
                 .replace_newest_if_damaged()
                 .or_else(|error| server.record(ServerTask::Backup, Err(error)))

@@ -16,6 +16,7 @@ mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::sync::TryLockError;
 use std::time::{Duration, Instant};
 
 use strongroom_hsm::describe_backup;
@@ -38,6 +39,8 @@ use crate::claim::ClaimedServer;
 use crate::lock;
 use crate::supervisor::ServerSupervisor;
 
+/// Less than the caller's timeout.
+const LISTING_WAIT: Duration = Duration::from_secs(2);
 /// A viewer must not be able to cause downloads without end.
 const REREAD_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -89,11 +92,17 @@ impl<'a> ClusterBackups<'a> {
         Ok((self.store.describe(&name, file.metadata().map_err(Error::file(&copy.0))?.len()), file))
     }
 
-    /// Lists the destination for a `status`, unless a listing hangs. The schedule reports failures.
-    pub(crate) fn refresh_unless_busy(&self) {
-        if self.server.listing_turn.try_lock().is_ok() {
-            let _ = self.refresh(None);
+    /// Lists the destination for `status` or `recover`, after a listing that is under way, unless that hangs.
+    pub(crate) fn refresh_on_request(&self) -> Result {
+        let deadline = Instant::now() + LISTING_WAIT;
+        while matches!(self.server.listing_turn.try_lock(), Err(TryLockError::WouldBlock)) {
+            if Instant::now() > deadline {
+                let message = "an earlier listing of its backups has not ended: check that storage";
+                return Err(Error::Refusing(RefusalKind::Storage, message.to_owned()));
+            }
+            std::thread::sleep(Duration::from_millis(10));
         }
+        self.refresh(None)
     }
 
     /// The backups of this cluster, its predecessors and its other branches, by name.
