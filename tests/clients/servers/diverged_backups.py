@@ -105,9 +105,11 @@ with case("recover_refuses_beside_a_successor"):
 
 with case("recover_says_that_it_cannot_list_the_backups"):
     successor.kill()
-    [directory] = Path("e-disk").glob("cluster-*")
-    directory.rename("moved")
-    directory.touch()
+    [scheduled] = Path("e-disk").glob("cluster-*")
+    changes = Path("e-disk/changes", scheduled.name)
+    shutil.rmtree(changes, ignore_errors=True)
+    changes.parent.mkdir(exist_ok=True)
+    changes.touch()
     assert "can't list its backups" in strongroom("recover", "--dir", "e", *KIT, "--yes")
 
 finish("diverged_backups")

@@ -22,7 +22,8 @@ pub fn check(owner_dir: &OwnerDir, progress: &Progress) -> Result {
     let (statuses, unlisted): (Vec<_>, Vec<_>) = results.into_iter().flatten().unzip();
     for server in unlisted.into_iter().flatten() {
         progress.step(format_args!(
-            "! {server} can't list its backups, so one of them may have changes that the survivors lack"
+            "! {server} can't list its backups (a storage fault, or version 0.3.0), so one of them may have \
+             changes that the survivors lack"
         ));
     }
     let Some(furthest) = statuses.iter().max_by_key(|it| it.backup_position) else {

@@ -6,8 +6,8 @@
 use std::time::{Duration, Instant};
 
 use strongroom_pki::calendar;
-use strongroom_provisioner::Result;
 use strongroom_provisioner::backup_files::{BackupKind, BackupName};
+use strongroom_provisioner::{Error, Result};
 
 use super::ClusterBackups;
 use crate::lock;
@@ -35,20 +35,29 @@ enum Scope<'a> {
 impl ClusterBackups<'_> {
     /// Lists the whole destination.
     pub(super) fn refresh_all(&self) -> Result {
-        self.refresh_in(Scope::All)
+        self.refresh_in(Scope::All).map(drop)
     }
 
     /// The same, but of a large one only the newest files and `new`, until a whole listing is due.
     pub(super) fn refresh(&self, new: Option<&BackupName>) -> Result {
+        self.refresh_in(self.due_scope(new)).map(drop)
+    }
+
+    /// The same, but it also fails if only the backups after changes can't be listed.
+    pub(super) fn refresh_both_kinds(&self) -> Result {
+        self.refresh_in(self.due_scope(None))?.map_or(Ok(()), Err)
+    }
+
+    fn due_scope<'a>(&self, new: Option<&'a BackupName>) -> Scope<'a> {
         let state = lock(&self.server.backups);
         let pages = u32::try_from(state.catalog.files.len() / PAGE_FILES).unwrap_or(u32::MAX);
         let is_due =
             state.last_whole_listing.is_none_or(|it| it.elapsed() >= INTERVAL_PER_PAGE * pages);
-        drop(state);
-        self.refresh_in(if is_due { Scope::All } else { Scope::Recent(new) })
+        if is_due { Scope::All } else { Scope::Recent(new) }
     }
 
-    fn refresh_in(&self, scope: Scope<'_>) -> Result {
+    /// Returns the error, if any, of listing the backups after changes.
+    fn refresh_in(&self, scope: Scope<'_>) -> Result<Option<Error>> {
         let ServerSupervisor { settings, backups, backup_destination, .. } = self.server;
         let (lineage, _turn) = (self.lineage(), lock(&self.server.listing_turn));
         let scheduled = self.list_and_read(BackupKind::Scheduled, scope)?;
@@ -56,6 +65,8 @@ impl ClusterBackups<'_> {
         // Scheduled backups must go on if only that directory fails. A backup after a change reports it.
         let (changes, notes) =
             (self.list_and_read(BackupKind::Change, scope), self.store.notes(lineage));
+        let (changes, changes_error) =
+            changes.map_or_else(|error| (Vec::new(), Some(error)), |it| (it, None));
         let foreign = {
             let mut state = lock(backups);
             state.is_on_data_file_system =
@@ -67,7 +78,7 @@ impl ClusterBackups<'_> {
                 state.last_whole_listing = Some(Instant::now());
             }
             state.set_scheduled(scheduled, settings);
-            state.set_changes(changes.unwrap_or_default(), settings);
+            state.set_changes(changes, settings);
             let foreign = state.new_foreign_hsms();
             state.catalog.notes.foreign_hsms.extend(foreign.clone());
             foreign
@@ -82,7 +93,7 @@ impl ClusterBackups<'_> {
             .map(|name| self.store.describe_diverged(name))
             .collect();
         lock(backups).diverged = diverged;
-        Ok(())
+        Ok(changes_error)
     }
 
     /// Lists only the newest backups after changes, and `new`.

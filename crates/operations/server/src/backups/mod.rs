@@ -102,7 +102,7 @@ impl<'a> ClusterBackups<'a> {
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        self.refresh(None)
+        self.refresh_both_kinds()
     }
 
     /// The backups of this cluster, its predecessors and its other branches, by name.
