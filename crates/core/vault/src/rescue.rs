@@ -288,7 +288,12 @@ impl<'a> RescuePlanner<'a> {
     }
 
     /// The present handle for a key's first version, which neither state may still have.
-    fn first_version(&mut self, key: &CompleteObject, owner: UserId) -> Handle {
+    fn first_version(
+        &mut self,
+        key: &CompleteObject,
+        owner: UserId,
+        notes: &mut Vec<String>,
+    ) -> Handle {
         let (first, present) = (key.first_version(), self.present);
         if let Some(known) = self.families.get(&first) {
             return *known;
@@ -303,6 +308,9 @@ impl<'a> RescuePlanner<'a> {
         let mut holders = live.chain(deleted.map(|it| &it.object)).peekable();
         let is_unrelated = holders.peek().is_some()
             && holders.all(|it| (it.owner, &it.meta.label) != (owner, &key.object.meta.label));
+        if is_unrelated {
+            notes.push(format!("it is a separate key, because the one that began as {:#018x} here has another owner or label", first.0));
+        }
         let first_here = if is_unrelated { self.new_handle(first) } else { self.handle(first) };
         *self.families.entry(first).or_insert(first_here)
     }
@@ -313,7 +321,7 @@ impl<'a> RescuePlanner<'a> {
         owner: UserId,
         notes: &mut Vec<String>,
     ) {
-        let first = self.first_version(key, owner);
+        let first = self.first_version(key, owner, notes);
         let CompleteObject { object, access, rules, ledger } = key;
         let old = object.handle;
         (object.handle, object.owner) = (self.handle(old), owner);

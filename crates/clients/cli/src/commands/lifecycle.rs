@@ -1,6 +1,6 @@
 //! Deleted keys and users, the deletion policy, and `key transfer`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 
 use cryptoki_sys::{CKO_PRIVATE_KEY, CKO_PUBLIC_KEY};
@@ -143,9 +143,19 @@ fn find_one(
         );
     }
     // If a pair was imported twice, a public half may be the other one's.
-    let halves =
-        others.into_iter().filter(|key| is_half(key) && !other_private.contains(&pair(key)));
-    Ok(keys.into_iter().chain(halves).collect())
+    let mut halves = BTreeMap::<_, Vec<_>>::new();
+    others
+        .into_iter()
+        .filter(is_half)
+        .for_each(|key| halves.entry(pair(&key)).or_default().push(key));
+    if halves.extract_if(.., |pair, found| found.len() > 1 || other_private.contains(pair)).count()
+        > 0
+    {
+        eprintln!(
+            "warning: its public half is left out, because another key has the same: see `key list-deleted`"
+        );
+    }
+    Ok(keys.into_iter().chain(halves.into_values().flatten()).collect())
 }
 
 /// What the halves of a pair have in common: owner, key type and check value.
