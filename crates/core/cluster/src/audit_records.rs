@@ -138,8 +138,8 @@ pub(crate) fn after(record: &mut ChangeRecord, result: &Result<Outcome, Refusal>
             record.approvers.clear();
         }
     }
-    let keeps_keys = state.keep_deleted_seconds().is_some_and(|seconds| seconds > 0);
-    crate::lifecycle_records::add_events(record, state.key_events(), keeps_keys);
+
+    crate::lifecycle_records::add_events(record, state.key_events(), state.keeps_deleted_keys());
 }
 
 /// A command's name in the audit log: part of the format, never changed.

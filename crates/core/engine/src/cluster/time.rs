@@ -68,7 +68,7 @@ impl Engine {
     pub(crate) fn tick_before_deletion(&self) -> Result<(), Error> {
         let is_needed = {
             let state = self.replicator.state().read();
-            state.keep_deleted_seconds().is_some_and(|seconds| seconds > 0)
+            state.keeps_deleted_keys()
                 && self.running_clock.now_ms(&state) - state.now().running_ms > DELETION_LAG_MS_MAX
         };
         if is_needed { self.tick() } else { Ok(()) }

@@ -39,7 +39,7 @@ impl State {
 
     /// Deletes an object, and keeps it if it is a key and the policy says so.
     pub(super) fn delete_object(&mut self, handle: Handle) {
-        let is_kept = self.new_retention().length_ms > 0;
+        let is_kept = self.keeps_deleted_keys();
         match self.object(handle).filter(|object| is_kept && is_key(&object.meta)) {
             Some(object) => self.keep(handle, object.owner, self.object_set(object)),
             None => self.remove_object(handle),
@@ -48,7 +48,7 @@ impl State {
 
     /// The same for a record, with its keys and children.
     pub(super) fn delete_user_record(&mut self, id: Handle) {
-        let is_kept = self.new_retention().length_ms > 0;
+        let is_kept = self.keeps_deleted_keys();
         let kept = self.user_records.get(id).filter(|record| {
             is_kept
                 && record.name.starts_with(KEPT_RECORD_PREFIX)

@@ -15,8 +15,8 @@ use crate::refusal::{failed, prohibited};
 use crate::state::QuorumRecord;
 use crate::trust::TrustChange;
 use crate::{
-    Action, Command, Handle, LoginId, Object, Outcome, PasswordVerifier, Principal, Refusal, Role,
-    State, User,
+    Action, Command, Handle, LoginId, Outcome, PasswordVerifier, Principal, Refusal, Role, State,
+    User,
 };
 
 impl State {
@@ -225,15 +225,10 @@ impl State {
         match service {
             Service::User | Service::Quorum | Service::Cluster => user.role == Role::Admin,
             Service::KeyUsage | Service::KeyManagement => {
-                self.object(key).is_some_and(|object| self.is_associated(object, user))
+                self.object(key).is_some_and(|object| self.is_user_of(user.id, object))
             }
             Service::Registration | Service::Login => false,
         }
-    }
-
-    fn is_associated(&self, object: &Object, user: &User) -> bool {
-        object.owner == user.id
-            || self.access(object.handle).is_some_and(|access| access.shared.contains(&user.id))
     }
 
     /// Spends the token of a key use or a replication, and changes nothing else.

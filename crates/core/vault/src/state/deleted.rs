@@ -112,6 +112,12 @@ impl State {
         self.topology.as_ref()?.keep_deleted_seconds
     }
 
+    /// Whether a key that is deleted now is kept.
+    #[must_use]
+    pub fn keeps_deleted_keys(&self) -> bool {
+        self.keep_deleted_seconds().is_some_and(|seconds| seconds > 0)
+    }
+
     /// The deleted keys above `after` that `who` may list: its own, or for an admin all.
     pub fn deleted_keys(
         &self,
