@@ -109,6 +109,9 @@ impl From<strongroom_client::Error> for Error {
                 ckr: status,
                 message: format!("The HSM refused the request with PKCS#11 error 0x{status:08x}"),
             },
+            strongroom_client::Error::Pending { message, .. } => Self::Usage(format!(
+                "{message}: run the same command again once it has them, or add --wait"
+            )),
             other => Self::Connection(other.to_string()),
         }
     }

@@ -136,6 +136,10 @@ impl KeyAttributes {
             },
             "attributes": self.attributes()
         });
+        if !access.approvers.is_empty() {
+            let approvers = access.approvers.iter().map(|it| json!({ "username": it.user, "key": crate::commands::request_words::fingerprint(&it.public_key) }));
+            key["key-info"]["approvers"] = approvers.collect();
+        }
         // Only for keys with rules, which CloudHSM lacks.
         for (name, value) in info.rules.iter().flat_map(rules::shown) {
             key[name] = value;

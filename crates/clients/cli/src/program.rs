@@ -14,7 +14,9 @@ use zeroize::Zeroizing;
 use crate::clusters::ClusterSessions;
 use crate::commands::Session;
 use crate::error::{Result, bail, usage};
-use crate::grammar::{Command, CommandLine, Password, Role, TopLevelCommand};
+use crate::grammar::{
+    Command, CommandLine, Password, QuorumCommand, Role, TokenCommand, TopLevelCommand,
+};
 use crate::terminal::Terminal;
 use crate::{interactive, output};
 
@@ -64,6 +66,14 @@ fn single(
     cluster: Option<&str>,
     terminal: &mut Terminal<std::io::Stdin>,
 ) -> Result<Value> {
+    if let Some(result) = crate::commands::run_offline(command, terminal) {
+        return result;
+    }
+    if matches!(command, Command::Quorum(QuorumCommand::TokenSign(TokenCommand::Generate { .. }))) {
+        bail!(
+            "A token ends with its login, so a single command can't make a usable one. Generate and use it in one `interactive` session. Or do without: add --request REASON to the command that needs approval, or run `register --sign-with KEY`"
+        );
+    }
     let between = command.between();
     let first = between.map_or(cluster, |between| Some(&*between.source_cluster_id));
     let login = if command.needs_login() { login_method("CLOUDHSM", first)? } else { None };

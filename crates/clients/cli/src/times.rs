@@ -1,5 +1,6 @@
 //! Times and periods as people write them: `2027-01-31T12:00:00Z`, `90d`.
 
+pub use strongroom_pki::calendar::period;
 use strongroom_pki::calendar::{self, DAY_SECONDS};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -25,20 +26,6 @@ fn parse(text: &str) -> Option<u64> {
 /// Formats a [`time`].
 pub(crate) fn shown(ms: u64) -> String {
     calendar::extended_time(ms / 1000)
-}
-
-/// Seconds out of a number and its unit: `45s`, `30m`, `12h`, `90d`; `none` is 0.
-pub fn period(text: &str) -> Result<u64, String> {
-    if text == "none" {
-        return Ok(0);
-    }
-    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', DAY_SECONDS)];
-    let read = || {
-        let (unit, seconds) = units.into_iter().find(|(unit, _)| text.ends_with(*unit))?;
-        let number: u64 = text.strip_suffix(unit)?.parse().ok()?;
-        number.checked_mul(seconds).filter(|seconds| *seconds > 0)
-    };
-    read().ok_or_else(|| "expected a period, such as 45s, 30m, 12h or 90d, or `none`".to_owned())
 }
 
 /// How [`period`] is shown: in the largest unit that divides it.

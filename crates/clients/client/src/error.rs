@@ -18,6 +18,14 @@ pub enum Error {
         /// The cause and the cure.
         message: String,
     },
+    /// The operation's quorum request lacks approvals.
+    #[error("{message}")]
+    Pending {
+        /// The request's number.
+        id: u32,
+        /// How many approvals it lacks, in words.
+        message: String,
+    },
     /// The caller's fault, seen before anything was sent.
     #[error("{message}")]
     Caller {
@@ -78,7 +86,7 @@ impl Error {
     pub fn ckr(&self) -> u64 {
         match self {
             Self::Hsm { status, .. } | Self::Caller { status, .. } => *status,
-            Self::Config(_) => CKR_FUNCTION_FAILED,
+            Self::Config(_) | Self::Pending { .. } => CKR_FUNCTION_FAILED,
             // PKCS#11 2.40, section 6.1: "CKR_DEVICE_ERROR: Some problem has occurred with the
             // token and/or slot."
             Self::Trust(_) | Self::Connection(_) => CKR_DEVICE_ERROR,

@@ -42,7 +42,8 @@ mod transport;
 pub mod trust;
 
 pub use client::{
-    CallOptions, Client, ClientOptions, HsmIdentity, Session, StoredPin, WorkloadUser, key_value,
+    APPROVAL_LOG_TARGET, CallOptions, Client, ClientOptions, HsmIdentity, MessageCopy, Session,
+    StoredPin, WorkloadUser, key_value,
 };
 #[cfg(unix)]
 pub use client::{Pipeline, PipelineReply};

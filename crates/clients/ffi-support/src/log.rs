@@ -1,4 +1,4 @@
-//! The library's log. By default it writes only errors, to stderr.
+//! The library's log. By default it writes only errors and the numbers of quorum requests, to stderr.
 //!
 //! `STRONGROOM_LOG` (`off`, `error`, `warn`, `info`, `debug`, `trace`) sets the level; the
 //! configuration may name a file. Lines never hold a PIN, a key or data.
@@ -103,14 +103,18 @@ struct LineSubscriber;
 
 impl Subscriber for LineSubscriber {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && rank(metadata.level()) <= VERBOSITY.load(Ordering::Relaxed)
+        let level = if metadata.target() == strongroom_client::APPROVAL_LOG_TARGET {
+            &Level::ERROR
+        } else {
+            metadata.level()
+        };
+        metadata.is_event() && rank(level) <= VERBOSITY.load(Ordering::Relaxed)
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
         Some(match VERBOSITY.load(Ordering::Relaxed) {
             0 => LevelFilter::OFF,
-            1 => LevelFilter::ERROR,
-            2 => LevelFilter::WARN,
+            1 | 2 => LevelFilter::WARN,
             3 => LevelFilter::INFO,
             4 => LevelFilter::DEBUG,
             _ => LevelFilter::TRACE,

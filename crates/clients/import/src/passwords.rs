@@ -16,6 +16,8 @@ type PasswordPrompt = fn(&str) -> Option<SecretBytes>;
 pub struct Passwords {
     known: Vec<LockedBytes>,
     prompt: Option<PasswordPrompt>,
+    /// Whether something has not opened with any of them.
+    pub(crate) has_failed: bool,
 }
 
 impl Passwords {
@@ -39,7 +41,7 @@ impl Passwords {
             }
         }
         known.push(LockedBytes::zeroed(0)?);
-        Ok(Self { known, prompt: files.is_empty().then_some(prompt) })
+        Ok(Self { known, prompt: files.is_empty().then_some(prompt), has_failed: false })
     }
 
     /// Tries `password` too.
@@ -69,6 +71,7 @@ impl Passwords {
                 return Ok(opened);
             }
         }
+        self.has_failed = true;
         Err("its PIN or password is missing or wrong, or it is damaged: give the right one with --password-file".into())
     }
 }

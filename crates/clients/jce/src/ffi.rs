@@ -149,6 +149,11 @@ pub fn takes_keys_out<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) -> boo
 }
 
 #[jni_mangle("strongroom.jce.Native")]
+pub fn waits_for_approvals<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) -> bool {
+    enter(env, |_| Ok(registry::find(hsm)?.config().approval_wait.is_some()))
+}
+
+#[jni_mangle("strongroom.jce.Native")]
 pub fn close<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) {
     enter(env, |_| {
         if let Some(client) = registry::close(hsm) {

@@ -98,6 +98,13 @@ pub(crate) fn has_workload_credential() -> bool {
     config.is_some_and(|config| config.login.is_some())
 }
 
+/// Whether `approval_wait` is set.
+pub(crate) fn waits_for_approvals() -> bool {
+    SETTINGS
+        .get()
+        .is_some_and(|settings| settings.config.as_ref().is_ok_and(|it| it.approval_wait.is_some()))
+}
+
 /// The name of a key was read. A server still has its rights now, and no children: the login that is made here is
 /// theirs too. If that fails they try for themselves, and say why; the server starts.
 pub(crate) fn prepare() {

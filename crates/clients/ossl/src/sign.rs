@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use cryptoki_sys::*;
 use strongroom_client::Call as _;
+use strongroom_client::MessageCopy;
 use strongroom_crypto::mechanism::{self, Mechanism};
 use strongroom_crypto::{Hash, Hasher, MechanismKind, Params};
 use strongroom_pki::{ecdsa_from_der, ecdsa_to_der};
@@ -66,6 +67,8 @@ pub(crate) struct SignatureOperation {
     salt: PssSaltLength,
     mgf: Option<Hash>,
     hasher: Option<Hasher>,
+    /// Of the data that `hasher` gets.
+    copy: MessageCopy,
     ml_dsa: MlDsaOperation,
 }
 
@@ -85,6 +88,7 @@ impl SignatureOperation {
             },
             mgf: None,
             hasher: None,
+            copy: MessageCopy::default(),
             ml_dsa: MlDsaOperation::default(),
         }
     }
@@ -102,6 +106,7 @@ impl SignatureOperation {
         }
         self.verifies = verifies;
         self.hasher = None;
+        self.copy = MessageCopy::new(!verifies && crate::hsm::waits_for_approvals());
         self.ml_dsa.restart();
         self.set(given)
     }
@@ -243,6 +248,7 @@ impl SignatureOperation {
             .as_mut()
             .ok_or("cannot add data: call EVP_DigestSignInit or EVP_DigestVerifyInit first")?
             .update(data);
+        self.copy.update(data);
         Ok(())
     }
 
@@ -257,7 +263,7 @@ impl SignatureOperation {
         if self.is_ml_dsa() {
             return self.sign(&self.ml_dsa.message);
         }
-        self.sign(&self.digest()?)
+        self.sign_message(&self.digest()?, self.copy.message())
     }
 
     /// Whether the parameter `signature` is an ML-DSA signature over the data that has come.
@@ -272,6 +278,11 @@ impl SignatureOperation {
 
     /// The signature of a digest, or of data if there is no digest.
     pub(crate) fn sign(&self, data: &[u8]) -> Result<Vec<u8>> {
+        self.sign_message(data, None)
+    }
+
+    /// If `message` is given, `data` is its digest, and the HSM gets the message.
+    fn sign_message(&self, data: &[u8], message: Option<&[u8]>) -> Result<Vec<u8>> {
         let key = self.key()?;
         if self.is_ml_dsa() {
             return self.ml_dsa.sign(key, data);
@@ -288,8 +299,8 @@ impl SignatureOperation {
         let signature = Hsm.sign(message::Sign {
             handle: key.private()?,
             mechanism: Some(message::Mechanism { kind: row.number, parameter }),
-            data: data.to_vec(),
-            prehashed: row.hash.is_some(),
+            data: message.unwrap_or(data).to_vec(),
+            prehashed: row.hash.is_some() && message.is_none(),
         })?;
         if key.family() == KeyFamily::Ec {
             return ecdsa_to_der(&signature).map_err(|error| error.to_string().into());

@@ -63,6 +63,8 @@ pub(crate) struct CipherOperation {
     pub(crate) in_parts: bool,
     /// Whether C_Login with CKU_CONTEXT_SPECIFIC must come before it is used.
     pub(crate) waits_for_pin: bool,
+    /// The last input, and its result that approvers have approved, if the output had no room for it.
+    pub(crate) approved_result: Option<(Vec<u8>, Wiped)>,
 }
 
 impl CipherOperation {
@@ -110,6 +112,7 @@ impl CipherOperation {
             info,
             held: Wiped::default(),
             in_parts: false,
+            approved_result: None,
         })
     }
 

@@ -107,7 +107,7 @@ pub(crate) fn finish(
 /// do. A shorter one leaves the operation active.
 fn end(
     session: &Session<'_>,
-    cipher: &CipherOperation,
+    cipher: &mut CipherOperation,
     data: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
 ) -> Result<StepOutcome> {
@@ -121,8 +121,19 @@ fn end(
         return Ok(StepOutcome::GoesOn);
     }
     operation::pin_given(cipher.waits_for_pin)?;
-    let result = cipher.finish(session, data.bytes())?;
-    output.write(&result)?;
+    let approved_calls = session.module.hsm.approved_calls();
+    let earlier = cipher.approved_result.take().filter(|(input, _)| input == data.bytes());
+    let was_kept = earlier.is_some();
+    let result = match earlier {
+        Some((_, result)) => result,
+        None => cipher.finish(session, data.bytes())?,
+    };
+    if let Err(error) = output.write(&result) {
+        if was_kept || session.module.hsm.approved_calls() > approved_calls {
+            cipher.approved_result = Some((data.bytes().to_vec(), result));
+        }
+        return Err(error);
+    }
     Ok(StepOutcome::Done)
 }
 

@@ -25,6 +25,16 @@ pub(crate) trait Hsm: Send + Sync {
     }
     /// One request of session `session` (0: of none).
     fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>>;
+    /// Whether `approval_wait` is set.
+    fn waits_for_approvals(&self) -> bool {
+        false
+    }
+
+    /// See [`Client::approved_calls`].
+    fn approved_calls(&self) -> u64 {
+        0
+    }
+
     /// A way to have many requests of a session under way.
     fn pipeline(&self, session: u64) -> Result<Pipeline>;
     /// Logs the application in.
@@ -44,6 +54,14 @@ pub(crate) trait Hsm: Send + Sync {
 }
 
 impl Hsm for Client {
+    fn approved_calls(&self) -> u64 {
+        Client::approved_calls(self)
+    }
+
+    fn waits_for_approvals(&self) -> bool {
+        self.config().approval_wait.is_some()
+    }
+
     fn personality(&self) -> Personality {
         self.info().personality
     }

@@ -127,8 +127,19 @@ pub(crate) fn wrap_by(
         mechanism: Some(parsed.wire),
         handle: wide(key),
     };
-    let WrappedKey { data: mut wrapped, iv } =
-        session.hsm().wrap_key(request).map_err(crate::hsm::key_handle)?;
+    // Approvers approve one export, so a call that has no room for it keeps its result for the next.
+    let (approved_calls, earlier) =
+        (session.module.hsm.approved_calls(), session.operations().wrapped.take());
+    let earlier = earlier.filter(|(it, _)| *it == request);
+    let was_kept = earlier.is_some();
+    let WrappedKey { data: mut wrapped, iv } = match earlier {
+        Some((_, earlier)) => earlier,
+        None => session.hsm().wrap_key(request.clone()).map_err(crate::hsm::key_handle)?,
+    };
+    if was_kept || session.module.hsm.approved_calls() > approved_calls {
+        session.operations().wrapped =
+            Some((request, WrappedKey { data: wrapped.clone(), iv: iv.clone() }));
+    }
     let tag = tag_place.map(|place| {
         let front = wrapped.len().saturating_sub(tag_bytes);
         (place, wrapped.split_off(front))
@@ -136,6 +147,7 @@ pub(crate) fn wrap_by(
     // Write IV and tag only together with the output. Otherwise the next call would take the IV for the caller's
     // choice.
     if output.write(&wrapped)? {
+        session.operations().wrapped = None;
         // The HSM sends an IV only if it has made one.
         if let Some(place) = iv_place.filter(|_| iv_is_made || !iv.is_empty()) {
             place.write(&iv)?;

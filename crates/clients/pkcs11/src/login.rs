@@ -122,10 +122,12 @@ pub(crate) fn logout(module: &Module) -> Result<()> {
         return Err(Ckr(CKR_USER_NOT_LOGGED_IN));
     }
     module.forget_objects();
+    // First, so that a call which waits for approvals fails, and releases its session.
+    let result = module.hsm.logout();
     // Section 5.6, C_Logout: active operations "may or may not" survive it. Those that use objects end; a digest
     // survives.
     module.sessions.end_uses_of_objects();
-    module.hsm.logout()
+    result
 }
 
 #[cfg(test)]

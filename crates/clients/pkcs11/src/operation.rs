@@ -46,6 +46,8 @@ pub(crate) struct ActiveOperations {
     pub(crate) verify_recover: Option<RecoverOperation>,
     /// C_VerifySignatureInit.
     pub(crate) verify_signature: Option<VerifySignatureOperation>,
+    /// With `approval_wait`: the result of a C_WrapKey that had no room for it.
+    pub(crate) wrapped: Option<(strongroom_wire::message::WrapKey, strongroom_client::WrappedKey)>,
 }
 
 impl ActiveOperations {

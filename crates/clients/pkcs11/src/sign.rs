@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use cryptoki_sys::*;
-use strongroom_client::Call;
+use strongroom_client::{Call, MessageCopy};
 use strongroom_crypto::mechanism::MechanismKind;
 use strongroom_crypto::{Hash, Hasher, MAC_PART_BYTES, Scheme, pss_salt_max};
 use strongroom_wire::limits::DATA_BYTES_MAX;
@@ -34,6 +34,8 @@ pub(crate) struct SignOperation {
     block: usize,
     /// Whether its data may come in more than one request.
     in_parts: bool,
+    /// Whether approvers may have to read the message.
+    shows_message: bool,
     /// Whether this is a verification.
     verifies: bool,
     /// The state of a MAC of which the first parts were sent, sealed by the HSM.
@@ -47,7 +49,7 @@ pub(crate) struct SignOperation {
 /// Data that came in pieces.
 enum BufferedData {
     /// Hashed here.
-    Hash(Hasher),
+    Hash(Hasher, MessageCopy),
     /// Kept for the HSM.
     Data(Wiped),
 }
@@ -87,6 +89,7 @@ impl SignOperation {
             hash,
             in_parts: parsed.entry.has_mac_state(),
             verifies: usage == CKF_VERIFY,
+            shows_message: usage == CKF_SIGN && session.module.hsm.waits_for_approvals(),
             state: Vec::new(),
             block: parsed.entry.block_bytes(),
             gathered: None,
@@ -170,12 +173,15 @@ impl SignOperation {
             self.state.clear();
         }
         let gathered = self.gathered.get_or_insert_with(|| match hash {
-            Some(hash) => BufferedData::Hash(Hasher::new(hash)),
+            Some(hash) => {
+                BufferedData::Hash(Hasher::new(hash), MessageCopy::new(self.shows_message))
+            }
             None => BufferedData::Data(Wiped::default()),
         });
         let all = match gathered {
-            BufferedData::Hash(hasher) => {
+            BufferedData::Hash(hasher, copy) => {
                 hasher.update(data);
+                copy.update(data);
                 return Ok(());
             }
             BufferedData::Data(all) => all,
@@ -249,7 +255,9 @@ impl SignOperation {
     ) -> Result<Payload> {
         self.not_in_parts()?;
         self.state.clear();
-        if self.in_parts && data.len() > DATA_BYTES_MAX {
+        if (self.in_parts && data.len() > DATA_BYTES_MAX)
+            || (self.shows_message && self.local_hash().is_some())
+        {
             self.update(session, data.bytes())?;
             return Ok(self.pieces());
         }
@@ -271,9 +279,10 @@ impl SignOperation {
     /// The data that came in pieces, for the HSM.
     pub(crate) fn pieces(&mut self) -> Payload {
         match (self.gathered.take(), self.local_hash()) {
-            (Some(BufferedData::Hash(hasher)), _) => {
-                Payload { data: hasher.finish().into(), prehashed: true }
-            }
+            (Some(BufferedData::Hash(hasher, copy)), _) => match copy.message() {
+                Some(message) => Payload { data: message.to_vec().into(), prehashed: false },
+                None => Payload { data: hasher.finish().into(), prehashed: true },
+            },
             (Some(BufferedData::Data(data)), _) => Payload { data, prehashed: false },
             (None, Some(hash)) => Payload { data: hash.digest(&[]).into(), prehashed: true },
             (None, None) => Payload { data: Wiped::default(), prehashed: false },

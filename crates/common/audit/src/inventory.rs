@@ -53,6 +53,12 @@ pub struct ClusterInventory {
     /// The admins that it takes to change the cluster's policies.
     #[prost(uint32, tag = "8")]
     pub cluster_quorum: u32,
+    /// Whether the admins or any key have a quorum. An HSM of version 0.4.0 does not say.
+    #[prost(bool, tag = "30")]
+    pub has_quorum: bool,
+    /// Whether quorum tokens are turned off.
+    #[prost(bool, tag = "31")]
+    pub enforces_requests: bool,
     /// Whether clients need a certificate.
     #[prost(bool, tag = "9")]
     pub mtls_enforced: bool,
@@ -196,6 +202,9 @@ pub struct KeyEntry {
     /// Approvals for a change; below 2, none.
     #[prost(uint32, tag = "10")]
     pub manage_quorum: u32,
+    /// Its named approvers, if it has any.
+    #[prost(string, repeated, tag = "15")]
+    pub approvers: Vec<String>,
     /// From 1.
     #[prost(uint32, tag = "11")]
     pub version: u32,

@@ -6,7 +6,8 @@ use strongroom_files::hex;
 use strongroom_pki::calendar;
 
 use crate::records::{
-    ActorKind, AllowanceRecord, ChangeRecord, InstallRecord, PrunedRecord, StartRecord,
+    ActorKind, AllowanceRecord, ChangeRecord, InstallRecord, PrunedRecord, RequestRecord,
+    StartRecord,
 };
 use crate::uses::{self, KeyUse};
 use crate::{Checkpoint, Record, RecordKind, text};
@@ -124,6 +125,13 @@ fn of_change(change: &ChangeRecord) -> Value {
     let kept = change.kept.iter().map(|handle| format!("{handle:#018x}"));
     put("kept-keys", !change.kept.is_empty(), json!(kept.collect::<Vec<_>>()));
     put("kept_until", change.kept_until_ms > 0, json!(time(change.kept_until_ms)));
+    if let Some(RequestRecord { id, hash, action, reason }) = change.request.as_deref() {
+        put("request", true, json!(id));
+        put("request_hash", !hash.is_empty(), json!(hex(hash)));
+        put("request_action", !action.is_empty(), json!(action));
+        put("request_reason", !reason.is_empty(), json!(reason));
+    }
+    put("new_approvers", !change.new_approvers.is_empty(), json!(change.new_approvers));
     put("new_owner", !change.new_owner.is_empty(), json!(change.new_owner));
     put(
         "keep_deleted_seconds",

@@ -97,6 +97,29 @@ pub struct ChangeRecord {
     /// For `set-deletion-policy`: the period.
     #[prost(uint64, optional, tag = "37")]
     pub keep_deleted_seconds: Option<u64>,
+    /// The quorum request that it files, decides or spends.
+    #[prost(message, optional, boxed, tag = "38")]
+    pub request: Option<Box<RequestRecord>>,
+    /// For `set-approvers`: their names.
+    #[prost(string, repeated, tag = "39")]
+    pub new_approvers: Vec<String>,
+}
+
+/// A quorum request.
+#[derive(Clone, PartialEq, Message)]
+pub struct RequestRecord {
+    /// Its number; 0 if it could not be filed.
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+    /// SHA-256 of the statement that approvers sign.
+    #[prost(bytes = "vec", tag = "2")]
+    pub hash: Vec<u8>,
+    /// The operation that it asks for. Empty in the record of that operation.
+    #[prost(string, tag = "3")]
+    pub action: String,
+    /// The requester's words. Empty there too.
+    #[prost(string, tag = "4")]
+    pub reason: String,
 }
 
 /// The identity behind a login without a password. It never has the token.

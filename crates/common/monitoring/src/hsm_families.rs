@@ -192,6 +192,11 @@ pub const FAMILIES: &[MetricFamily] = &[
         "Deleted keys destroyed early, because their owner had too many.",
         Status(|it| it.displaced_keys),
     ),
+    family(
+        "quorum_requests_waiting",
+        "Quorum requests that lack approvals.",
+        Status(|it| it.waiting_requests),
+    ),
     family("memory_bytes", "Memory of the HSM's process in RAM.", Status(|it| it.memory_bytes)),
     family("cpu_seconds_total", "Processor time.", Load(|it| it.cpu_ms as f64 / 1e3)),
     family("requests_total", "Requests handled.", Load(|it| it.requests as f64)),

@@ -36,6 +36,23 @@ pub fn extended_time(seconds: u64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
+/// Seconds out of a number and its unit: `45s`, `30m`, `12h`, `90d`; `none` is 0.
+///
+/// # Errors
+/// What was expected instead.
+pub fn period(text: &str) -> Result<u64, String> {
+    if text == "none" {
+        return Ok(0);
+    }
+    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', DAY_SECONDS)];
+    let read = || {
+        let (unit, seconds) = units.into_iter().find(|(unit, _)| text.ends_with(*unit))?;
+        let number: u64 = text.strip_suffix(unit)?.parse().ok()?;
+        number.checked_mul(seconds).filter(|seconds| *seconds > 0)
+    };
+    read().ok_or_else(|| "expected a period, such as 45s, 30m, 12h or 90d, or `none`".to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

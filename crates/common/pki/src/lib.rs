@@ -21,6 +21,7 @@ mod hsm_name;
 pub mod reference;
 mod request;
 mod signature;
+mod signed_content;
 pub mod tls;
 
 pub use certificate::{Certificate, MalformedCertificate, ValidityError};
@@ -34,3 +35,4 @@ pub use request::{CertificateRequest, NamePart, name_parts};
 pub use signature::{
     ALLOWED, SignatureError, check_key, is_compressed, p256_point, rsa_numbers, verify_message,
 };
+pub use signed_content::SignedContent;

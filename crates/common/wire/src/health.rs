@@ -159,6 +159,8 @@ pub enum ProblemKind {
     NameUnresolved = 61,
     /// Nobody has chosen how long a cluster of servers keeps deleted keys, so it keeps none.
     NoDeletionPolicy = 62,
+    /// A quorum is set, and still takes tokens, whose approvers don't see the operation.
+    QuorumTokens = 63,
 }
 
 impl Problem {
@@ -209,6 +211,7 @@ impl ProblemKind {
                 | Self::EarlierKit
                 | Self::EarlierAccess
                 | Self::NoDeletionPolicy
+                | Self::QuorumTokens
         )
     }
 
@@ -280,6 +283,7 @@ impl ProblemKind {
             Self::BackupDeletion => "backup-deletion",
             Self::CutOff => "cut-off",
             Self::NoDeletionPolicy => "no-deletion-policy",
+            Self::QuorumTokens => "quorum-tokens",
             Self::NameUnresolved => "name-unresolved",
             Self::EarlierAccess => "earlier-access",
             Self::MemberListOutdated => "member-list-outdated",

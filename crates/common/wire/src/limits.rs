@@ -133,6 +133,14 @@ pub const CLOCK_APART_MS_MAX: u64 = 10_000;
 pub const APPROVALS_MAX: usize = 32;
 /// Signatures under one approval.
 pub const APPROVAL_SIGNATURES_MAX: usize = 8;
+/// The reason of a quorum request, in bytes.
+pub const REQUEST_REASON_BYTES_MAX: usize = 512;
+/// A quorum request's usual lifetime, in seconds.
+pub const REQUEST_SECONDS_DEFAULT: u32 = 86_400;
+/// Its longest.
+pub const REQUEST_SECONDS_MAX: u32 = 30 * 86_400;
+/// A certificate, CRL or CSR that a quorum request carries, in bytes.
+pub const REQUEST_CONTENT_BYTES_MAX: usize = 64 * 1024;
 /// Quorum tokens of a cluster.
 pub const QUORUM_TOKENS_MAX: usize = 1024;
 /// Trust anchors of client certificates.

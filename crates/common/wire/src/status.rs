@@ -203,6 +203,9 @@ pub struct StatusReply {
     /// The deleted keys that have been destroyed early, because their owner had too many.
     #[prost(uint64, tag = "211")]
     pub displaced_keys: u64,
+    /// The quorum requests that lack approvals.
+    #[prost(uint64, tag = "212")]
+    pub waiting_requests: u64,
 }
 
 impl StatusReply {

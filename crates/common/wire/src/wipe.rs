@@ -39,7 +39,7 @@ pub(crate) fn reserve_wiping(bytes: &mut Vec<u8>, more: usize) {
 
 /// Bytes that are wiped when they are dropped. Growing the vector inside would leave the old copy as
 /// it was: [`Wiped::append`] does not.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Wiped(Vec<u8>);
 
 impl Wiped {

@@ -17,6 +17,7 @@ const SOURCES: &[&str] = &[
     "message/operation.rs",
     "message/quorum.rs",
     "message/replicate.rs",
+    "message/requests.rs",
     "message/rules.rs",
     "message/security_domain.rs",
     "message/workload.rs",

@@ -14,14 +14,15 @@ use strongroom_wire::health::{Problem, ProblemKind};
 /// For this long after a restore, `status` asks the old servers. Later their addresses are likely somebody else's.
 const FORMER_SERVERS_DAYS: u64 = 90;
 
-/// Has a server look at its destination, which it otherwise does once a minute. Returns whether it did.
+/// Has a server look at its destination, which it otherwise does once a minute. Returns whether it asked: a
+/// failed listing changes the status too.
 pub(crate) fn refresh(
     cluster_dir: &ClusterDir,
     hsm: &HsmDescription,
     status: &StatusReply,
 ) -> bool {
     let server = ServerClient::of(cluster_dir, hsm).filter(|_| status.backups.is_some());
-    server.is_some_and(|it| it.refresh_backups())
+    server.inspect(|it| _ = it.refresh_backups()).is_some()
 }
 
 pub(crate) fn to_json(report: &BackupReport) -> Value {

@@ -339,6 +339,7 @@ impl<'a> ClusterStatus<'a> {
             "generation": best.map(|best| best.generation),
             "secrets-epoch": best.map(|best| best.secrets_epoch),
             "level": best.map(|best| best.level),
+        "waiting-quorum-requests": best.map(|best| best.waiting_requests),
             "backups": self.backups().as_ref().map(backups::to_json),
             "clients": self.client_service().map(ClientService::to_json),
             "waiting": waiting.map(|request| json!({
@@ -438,6 +439,10 @@ impl<'a> ClusterStatus<'a> {
         }
         for found in self.found {
             self.print_hsm(cluster_dir, found, output);
+        }
+        if let Some(count) = self.best.map(|best| best.waiting_requests).filter(|count| *count > 0)
+        {
+            output.line(format_args!("  quorum requests that wait: {count}. Their approvers see them with `cloudhsm-cli quorum request list`"));
         }
         if let Some(report) = self.backups() {
             output.line(format_args!("  {}", backups::to_text(&report)));

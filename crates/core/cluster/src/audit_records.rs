@@ -2,6 +2,7 @@
 
 use strongroom_store::audit::{ActorKind, ChangeRecord, HeadRecord};
 use strongroom_vault::limits::{HSM_ID_CHARS_MAX, USER_NAME_CHARS_MAX};
+use strongroom_vault::requests::RequestCommand;
 use strongroom_vault::{
     Actor, AttributeFlags, Command, Entry, LogIndex, NodeId, Outcome, Refusal, Role, State,
 };
@@ -17,33 +18,51 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
         Actor::Login(login) => state.login(login).and_then(|login| state.user(login.user)),
         Actor::System | Actor::Anonymous => None,
     };
-    let (classes, generated) = made(&entry.command);
-    let (handles, target_user) = targets(state, &entry.command);
+    let (request, command) = match &entry.command {
+        Command::Requested { id, command, .. } => (Some(*id), &**command),
+        command => (None, command),
+    };
+    let (classes, generated) = made(command);
+    let (handles, target_user) = targets(state, command);
     let mut record = ChangeRecord {
         index: index.0,
         time_ms: entry.time_ms,
         actor: actor.into(),
         login,
         user: user.map_or(0, |user| user.id.0),
-        command: name(&entry.command).to_owned(),
+        command: name(command).to_owned(),
         handles,
-        target_role: target_role(state, &entry.command),
+        target_role: target_role(state, command),
         target_user,
         result: 0,
-        target_hsms: target_hsms(state, &entry.command),
+        target_hsms: target_hsms(state, command),
         user_name: user.map(|user| user.name.clone()).unwrap_or_default(),
         user_role: user.map_or(0, |user| user.role as u32),
         classes,
         generated,
-        head: head(&entry.command),
-        approvers: approvers(&entry.command),
-        previous_password: proves_previous_password(state, &entry.command),
-        keep_previous_seconds: keep_previous_seconds(&entry.command),
+        head: head(command),
+        approvers: approvers(command),
+        previous_password: proves_previous_password(state, command),
+        keep_previous_seconds: keep_previous_seconds(command),
         ..ChangeRecord::default()
     };
-    crate::trust_records::complete(&mut record, state, &entry.command);
-    crate::lifecycle_records::complete(&mut record, state, &entry.command);
+    crate::trust_records::complete(&mut record, state, command);
+    crate::lifecycle_records::complete(&mut record, state, command);
+    if let Some(command) = request_command(command) {
+        crate::request_records::complete(&mut record, state, command);
+    }
+    if let Some(id) = request {
+        crate::request_records::add_spent(&mut record, state, id);
+    }
     record
+}
+
+fn request_command(command: &Command) -> Option<&RequestCommand> {
+    match command {
+        Command::Approved { command, .. } => request_command(command),
+        Command::Request(command) => Some(command),
+        _ => None,
+    }
 }
 
 /// Classes of the objects that a command makes, and whether they are keys that were made in the HSM.
@@ -132,6 +151,9 @@ fn head(command: &Command) -> Option<HeadRecord> {
 pub(crate) fn after(record: &mut ChangeRecord, result: &Result<Outcome, Refusal>, state: &State) {
     match result {
         Ok(Outcome::Created(handles)) => record.handles = handles.iter().map(|h| h.0).collect(),
+        Ok(Outcome::RequestFiled(id)) => {
+            record.request.iter_mut().for_each(|request| request.id = *id)
+        }
         Ok(_) => {}
         Err(refusal) => {
             record.result = refusal.ckr;
@@ -190,7 +212,10 @@ fn name(command: &Command) -> &'static str {
         Command::SetAuditPolicy { .. } => "set-audit-policy",
         Command::SetSecurityDomain { .. } => "set-security-domain",
         // Logged under the approved command's name.
-        Command::Approved { command, .. } | Command::OwnerSigned { command, .. } => name(command),
+        Command::Approved { command, .. }
+        | Command::Requested { command, .. }
+        | Command::OwnerSigned { command, .. } => name(command),
+        Command::Request(command) => crate::request_records::name(command),
         Command::UseKey { .. } => "use-key",
         Command::GenerateToken { .. } => "generate-token",
         Command::DeleteTokens { .. } => "delete-tokens",
@@ -267,6 +292,8 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::SeeLogins { .. }
         | Command::ChangeTrust { .. }
         | Command::Lifecycle(_)
+        | Command::Request(_)
+        | Command::Requested { .. }
         | Command::OpenWorkloadLogin { .. }
         | Command::CreateObjects { .. }
         | Command::CreateShared { .. }

@@ -47,6 +47,7 @@ mod proposer;
 mod raft;
 mod random;
 mod reads;
+mod request_records;
 mod runtime;
 pub mod sealing;
 mod secret_rotation;

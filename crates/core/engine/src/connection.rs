@@ -8,6 +8,7 @@ use std::sync::Arc;
 use cryptoki_sys::*;
 use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_vault::limits::TRANSACTION_RECORDS_MAX;
+use strongroom_vault::requests::RequestCommand;
 use strongroom_vault::trust::TrustChange;
 use strongroom_vault::{
     Actor, Command, Entry, LogIndex, Personality, Principal, ReplicationError, Role, State,
@@ -119,6 +120,7 @@ impl Connection {
             pace,
             destroyed,
             attach_as,
+            intent,
             operation,
         } = request;
         // First of all, and whatever the answer will be: the application takes them for gone.
@@ -136,7 +138,8 @@ impl Connection {
             batched,
             ..RequestHeader::default()
         };
-        self.request = RequestState { header, access, conditions, ..RequestState::default() };
+        self.request =
+            RequestState { header, intent, access, conditions, ..RequestState::default() };
         let taken = self.take_approvals(approvals);
         let mut result = match operation {
             Some(operation) => taken.and_then(|()| self.run(api_level, needs, operation)),
@@ -157,6 +160,7 @@ impl Connection {
         let log_index = self.request.saw.max(seen).min(self.durable()).0;
         let mut session_objects = std::mem::take(&mut self.request.handed_out);
         let mut retry = Retry::Never;
+        let pending_request = if let Err(Error::Pending { id, .. }) = result { id } else { 0 };
         let (status, message, outcome) = match result {
             Ok(outcome) => (CKR_OK, String::new(), outcome),
             Err(error) => {
@@ -181,6 +185,7 @@ impl Connection {
             short: self.request.header.short,
             renewal: self.request.header.renewal.into(),
             attached: false,
+            pending_request,
         }
     }
 
@@ -244,7 +249,7 @@ impl Connection {
         }
     }
 
-    fn run_attached(&mut self, operation: Operation) -> Result<Option<Outcome>, Error> {
+    fn run_attached(&mut self, mut operation: Operation) -> Result<Option<Outcome>, Error> {
         self.check_login_age(&operation)?;
         // The vault refuses an auditor too, but a search would just find nothing.
         let is_auditor = self.claim.as_ref().is_some_and(|claim| claim.role == Role::Auditor);
@@ -260,6 +265,9 @@ impl Connection {
         // The vault checks a write's conditions, when it applies the write.
         if !self.request.conditions.is_empty() && !matches!(operation, Operation::WriteRecords(_)) {
             self.check_conditions()?;
+        }
+        if let Some(intent) = self.request.intent.take() {
+            self.begin_requested(*intent, &mut operation)?;
         }
         match operation {
             Operation::Sign(m) => self.sign(&m).map(Some),
@@ -339,6 +347,18 @@ impl Connection {
             Operation::TransferAndDeleteUser(m) => {
                 self.once(|this| this.transfer_and_delete_user(&m))
             }
+            Operation::ListRequests(m) => self.list_requests(m).map(Some),
+            Operation::ApproveRequest(m) => self.once(|this| this.approve_request(m)),
+            Operation::DenyRequest(m) => {
+                self.once(|this| this.change_requests(RequestCommand::Deny(m.id)))
+            }
+            Operation::CancelRequest(m) => {
+                self.once(|this| this.change_requests(RequestCommand::Cancel(m.id)))
+            }
+            Operation::EnforceRequests(m) => {
+                self.once(|this| this.change_requests(RequestCommand::SetEnforcement(m.enforced)))
+            }
+            Operation::SetApprovers(m) => self.once(|this| this.set_approvers(m)),
             Operation::AttestKey(m) => self.attest_key(&m).map(Some),
             Operation::KeyInfo(m) => self.key_info(&m).map(Some),
             Operation::SetKeyRules(m) => self.once(|this| this.set_key_rules(m)),
@@ -453,7 +473,7 @@ impl Connection {
         command: Command,
     ) -> Result<strongroom_vault::Outcome, Error> {
         let RequestHeader { sequence, lowest_unanswered, .. } = self.request.header;
-        let command = self.under_approval(command);
+        let command = self.under_approval(command)?;
         self.propose(actor, sequence, lowest_unanswered, command)
     }
 

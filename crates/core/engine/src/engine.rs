@@ -261,6 +261,9 @@ impl Engine {
                     "cannot destroy deleted keys whose period has ended; will retry: {error}"
                 );
             }
+            if let Err(error) = self.expire_requests() {
+                tracing::warn!("cannot remove an expired quorum request; will retry: {error}");
+            }
             if let Err(error) = self.run_schedules() {
                 tracing::warn!("cannot run a scheduled rotation or deletion; will retry: {error}");
             }

@@ -25,6 +25,14 @@ pub(crate) enum Error {
     /// The cluster's or the store's fault: nothing was committed, or it is not known.
     #[error(transparent)]
     Replication(#[from] ReplicationError),
+    /// The operation waits for its approvers. Nothing else was done.
+    #[error("request {id} needs {missing} {}", if *missing == 1 { "approval" } else { "approvals" })]
+    Pending {
+        /// The quorum request.
+        id: u32,
+        /// How many approvals it lacks.
+        missing: u32,
+    },
     /// The cluster's fault: this HSM is behind what the client has seen already.
     #[error("this HSM has not caught up with your last change: try again, or use another HSM")]
     Behind,
@@ -95,6 +103,7 @@ impl Error {
             | Self::Damaged(_)
             | Self::SelfTest => CKR_DEVICE_ERROR,
             Self::Busy | Self::NotShort => CKR_FUNCTION_FAILED,
+            Self::Pending { .. } => CKR_ACTION_PROHIBITED,
             Self::Bug(_) => CKR_GENERAL_ERROR,
         }
     }
@@ -119,7 +128,11 @@ impl Error {
             // It may have happened, or the disk failed before that was known.
             Self::Replication(_) => Retry::Again,
             Self::Crypto(strongroom_crypto::Error::SelfTest(_)) => Retry::Elsewhere,
-            Self::Caller { .. } | Self::Refused(_) | Self::Crypto(_) | Self::Bug(_) => Retry::Never,
+            Self::Caller { .. }
+            | Self::Pending { .. }
+            | Self::Refused(_)
+            | Self::Crypto(_)
+            | Self::Bug(_) => Retry::Never,
         }
     }
 

@@ -41,6 +41,7 @@ mod masking;
 mod mechanisms;
 mod options;
 mod request;
+mod requests;
 mod sessions;
 mod supervisor;
 mod workload;

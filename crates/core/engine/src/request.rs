@@ -2,9 +2,12 @@
 
 use strongroom_vault::LogIndex;
 use strongroom_vault::quorum::Approval;
-use strongroom_wire::message::{KeyAccess, LoginRenewal, RecordVersion, SessionObject};
+use strongroom_wire::message::{
+    KeyAccess, LoginRenewal, RecordVersion, RequestIntent, SessionObject,
+};
 
 use crate::auth::ticket::LoginClaim;
+use crate::requests::RequestedOperation;
 
 /// All that belongs to one request. Each request replaces the whole value, so that nothing of one, above all no
 /// approval and no exemption from a quorum, can count for the next.
@@ -20,6 +23,10 @@ pub(crate) struct RequestState {
     pub(crate) destroyable: Vec<u64>,
     /// The approvals that came with it, and that it has not used yet.
     pub(crate) approvals: Vec<Approval>,
+    /// Its intent to file or spend a quorum request, until its operation starts.
+    pub(crate) intent: Option<Box<RequestIntent>>,
+    /// The same from then on, with the arguments.
+    pub(crate) requested: Option<Box<RequestedOperation>>,
     /// The access settings for the keys that it makes.
     pub(crate) access: Option<KeyAccess>,
     /// The records that allowed it.

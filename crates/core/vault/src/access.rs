@@ -1,8 +1,11 @@
 //! The users who share a key, and its quorum values.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::UserId;
+
+/// A key's approvers, each with the public key that it had when it was named.
+pub type NamedApprovers = BTreeMap<UserId, Vec<u8>>;
 
 /// A token key's sharing and quorum. Without this record, only the owner has access, and needs no quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,6 +18,8 @@ pub struct KeyPermissions {
     pub manage_quorum: u32,
     /// Approvals for a use; below 2: none.
     pub use_quorum: u32,
+    /// If there are any, only they have a vote. One who is deleted stays here, and has none until it is undeleted.
+    pub approvers: NamedApprovers,
 }
 
 impl KeyPermissions {
@@ -23,9 +28,21 @@ impl KeyPermissions {
         *self == Self::default()
     }
 
-    /// How many users may approve: the owner and those who share the key.
-    pub(crate) fn associated(&self) -> u32 {
-        u32::try_from(self.shared.len()).unwrap_or(u32::MAX).saturating_add(1)
+    /// Whether its approvers are named.
+    pub fn has_named_approvers(&self) -> bool {
+        !self.approvers.is_empty()
+    }
+
+    /// How many users may approve: the named approvers, or else the owner and those who share the key.
+    pub(crate) fn voters(&self) -> u32 {
+        let count =
+            if self.has_named_approvers() { self.approvers.len() } else { self.shared.len() + 1 };
+        u32::try_from(count).unwrap_or(u32::MAX)
+    }
+
+    /// Whether its quorum could not be reached if it were shared with one user less.
+    pub(crate) fn needs_every_share(&self) -> bool {
+        !self.has_named_approvers() && self.highest_quorum() >= self.voters().max(2)
     }
 
     /// The greater of the two values.

@@ -564,6 +564,17 @@ pub enum Command {
     },
     /// Undeletes, purges, rescues or transfers keys.
     Lifecycle(Box<LifecycleCommand>),
+    /// Files or decides a quorum request, or sets who approves.
+    Request(Box<crate::requests::RequestCommand>),
+    /// A command under a quorum request, which is used up if it succeeds.
+    Requested {
+        /// The request.
+        id: u32,
+        /// Of the operation that the proposer has made this command of, under the request's salt.
+        arguments_hash: [u8; 32],
+        /// Any command that a quorum can be asked for.
+        command: Box<Command>,
+    },
 }
 
 impl Command {
@@ -572,9 +583,9 @@ impl Command {
     #[must_use]
     pub fn depends_on_lost_entries(&self) -> bool {
         match self {
-            Self::Approved { command, .. } | Self::OwnerSigned { command, .. } => {
-                command.depends_on_lost_entries()
-            }
+            Self::Approved { command, .. }
+            | Self::Requested { command, .. }
+            | Self::OwnerSigned { command, .. } => command.depends_on_lost_entries(),
             Self::Lifecycle(command) => {
                 !matches!(**command, LifecycleCommand::SetDeletionPolicy { .. })
             }
@@ -626,6 +637,8 @@ pub enum Outcome {
     TokenGenerated(Vec<u8>),
     /// The result of `RegisterTrustAnchor`.
     TrustAnchorRegistered(u32),
+    /// The number of a new quorum request.
+    RequestFiled(u32),
     /// The result of `LeaseUses`.
     Leased {
         /// How many; 0 if none is left.

@@ -46,6 +46,18 @@ pub enum AttackGuard {
     TransferQuorum,
     /// A wallet's account key binds its children after a transfer has parted it from the seed.
     TransferredWallets,
+    /// A request runs only the operation, and with the arguments, that it was filed for.
+    RequestArguments,
+    /// Only its requester runs a request.
+    RequestRequester,
+    /// A request's statement names its cluster, and differs from every other.
+    RequestIdentity,
+    /// A request runs once.
+    RequestSingleUse,
+    /// A request's approvals are counted again when it runs.
+    RequestApprovals,
+    /// A named approver votes with the key that it had when it was named.
+    PinnedApproverKeys,
 }
 
 thread_local! {

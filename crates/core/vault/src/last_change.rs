@@ -1,6 +1,7 @@
 //! The last entry that a restore would miss. A server makes a backup when that entry is newer than its newest backup.
 
 use crate::level::STORES_LAST_CHANGE;
+use crate::requests::RequestCommand;
 use crate::user_records::USAGE_PREFIX;
 use crate::{Command, LogIndex, State};
 
@@ -30,10 +31,14 @@ impl Command {
     /// Whether its success calls for a new backup. Logins, uses of keys and the passing of time don't.
     pub(crate) fn needs_backup(&self) -> bool {
         match self {
-            Self::Approved { command, .. } | Self::OwnerSigned { command, .. } => {
-                command.needs_backup()
-            }
+            Self::Approved { command, .. }
+            | Self::Requested { command, .. }
+            | Self::OwnerSigned { command, .. } => command.needs_backup(),
             Self::Lifecycle(command) => **command != crate::lifecycle::LifecycleCommand::Expire,
+            Self::Request(command) => matches!(
+                **command,
+                RequestCommand::SetEnforcement(_) | RequestCommand::SetApprovers { .. }
+            ),
             Self::WriteRecords { transaction } => {
                 !transaction.deletes.is_empty()
                     || transaction.puts.iter().any(|put| {

@@ -11,7 +11,7 @@
 //!
 //! - `command`, `refusal`: the log's entries and their results.
 //! - `state`: the [`State`] and its tables. Their rows are in `user`, `object`, `access`, `member`, [`quorum`],
-//!   [`rules`], [`user_records`], [`trust`], `audit`, `quota` and `security_domain`.
+//!   [`requests`], [`rules`], [`user_records`], [`trust`], `audit`, `quota` and `security_domain`.
 //! - `authorise`: who may do what. It runs when a change is proposed, and again when it is applied.
 //! - `apply`: the only way in which the state changes.
 //! - [`attributes`]: the one table of attributes, and the rules of templates.
@@ -47,6 +47,7 @@ pub mod quorum;
 mod quota;
 mod refusal;
 mod replicator;
+pub mod requests;
 pub mod rescue;
 mod restore;
 pub mod rules;
@@ -60,7 +61,7 @@ mod user;
 pub mod user_records;
 pub mod wait;
 
-pub use access::KeyPermissions;
+pub use access::{KeyPermissions, NamedApprovers};
 pub use apply::OwnerId;
 pub use audit::{AuditHead, AuditPolicy};
 pub use authorise::{Action, Principal};
@@ -76,6 +77,6 @@ pub use replicator::{CommittedEntry, MajorityContact, ReplicationError, Replicat
 pub use restore::{CopyChanges, GatewayUserReset, RestoreDifference, SuccessorChanges};
 pub use salvage::{SalvageError, SalvageLoss};
 pub use security_domain::{SecurityDomain, ShareHolder};
-pub use state::{Personality, Phase, State};
+pub use state::{Personality, Phase, QuorumTally, State};
 pub use user::{Login, LoginCharge, PasswordVerifier, PreviousPassword, Role, Signer, User};
 pub use wait::WaitCondition;

@@ -146,6 +146,18 @@ pub const HOLDER_KEY_BYTES_MAX: usize = 1024;
 pub const DOMAIN_SHARE_BYTES_MAX: usize = 512;
 /// Quorum tokens of a cluster (CloudHSM: 1,024); expired ones go first.
 pub const QUORUM_TOKENS_MAX: usize = 1024;
+/// Quorum requests of one user.
+pub const REQUESTS_PER_USER_MAX: usize = 32;
+/// Those of a cluster, beyond which only admins can file one.
+pub const REQUESTS_MAX: usize = 1024;
+/// Quorums that one request needs.
+pub const REQUEST_SCOPES_MAX: usize = 32;
+/// Signatures of one request.
+pub const REQUEST_APPROVALS_MAX: usize = 48;
+/// A request's statement, in bytes.
+pub const STATEMENT_BYTES_MAX: usize = 96 * 1024;
+/// A key's named approvers.
+pub const NAMED_APPROVERS_MAX: usize = 20;
 /// A quorum value (CloudHSM: 8).
 pub const QUORUM_MAX: u32 = 8;
 /// Crypto users that one key is shared with.
@@ -200,6 +212,10 @@ const _: () = assert!(OBJECT_VALUE_BYTES_MAX + META_MORE_BYTES_MAX < BLOB_BYTES_
 const _: () = assert!(REMASK_BYTES_MAX + 64 * REMASK_OBJECTS_MAX < ENTRY_BYTES_MAX);
 const _: () = assert!(HSMS_MAX * (SEALED_SECRETS_BYTES_MAX + 64) < ENTRY_BYTES_MAX);
 // A record of them can be decoded.
+const _: () = assert!(
+    STATEMENT_BYTES_MAX + REQUEST_APPROVALS_MAX * (SIGNER_KEY_BYTES_MAX + 4) + 7168
+        < RECORD_BYTES_MAX
+);
 const _: () = assert!(RECOVERY_KEYS_MAX * (RECOVERY_KEY_BYTES_MAX + 16) < RECORD_BYTES_MAX / 2);
 const _: () = assert!(SEALED_SECRETS_BYTES_MAX < RECORD_BYTES_MAX / 2);
 const _: () =

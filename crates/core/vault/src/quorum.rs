@@ -154,6 +154,16 @@ pub fn named_by(approval_data: &[u8]) -> Option<(u32, Handle)> {
     Some((id, Handle(u64::from_be_bytes(*data[8..].first_chunk()?))))
 }
 
+/// The service, key, requester and time in seconds of a token, if all its bytes are as [`approval_data`] makes them.
+pub fn decode(data: &[u8]) -> Option<(Service, Handle, &str, u64)> {
+    let ((id, key), seconds) = (named_by(data)?, seconds_of(data)?);
+    let service = Service::of(data[3].into())?;
+    let user = std::str::from_utf8(&data[32..64]).ok()?.trim_end_matches('\0');
+    let is_exact =
+        approval_data((service, id, key), data[16..].first_chunk()?, user, seconds) == data;
+    is_exact.then_some((service, key, user, seconds))
+}
+
 /// The time in approval data, in seconds since 1970; `None` if the data is malformed.
 #[must_use]
 pub fn seconds_of(approval_data: &[u8]) -> Option<u64> {
@@ -179,6 +189,13 @@ pub struct QuorumValues {
     pub quorum: u32,
     /// Service `cluster`.
     pub cluster: u32,
+}
+
+impl QuorumValues {
+    /// The highest of them.
+    pub fn highest(self) -> u32 {
+        self.user.max(self.quorum).max(self.cluster)
+    }
 }
 
 impl Default for QuorumValues {

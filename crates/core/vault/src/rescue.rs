@@ -13,7 +13,9 @@ use crate::ancestry::{Ancestor, ancestors, set_ancestors};
 use crate::deletion::KEPT_RECORD_PREFIX;
 use crate::restore::HANDLES_LEFT_OUT;
 use crate::user_records::UserRecord;
-use crate::{CompleteObject, Handle, Object, ObjectId, ObjectSet, Role, State, UserId};
+use crate::{
+    CompleteObject, Handle, NamedApprovers, Object, ObjectId, ObjectSet, Role, State, UserId,
+};
 
 /// How the names of KMS keys' and KMIP objects' records begin.
 const RESCUED_RECORD_PREFIXES: [&str; 2] = ["key/", KEPT_RECORD_PREFIX];
@@ -241,6 +243,21 @@ impl<'a> RescuePlanner<'a> {
         (user.role == Role::CryptoUser).then_some(user.id)
     }
 
+    /// A key's approvers under their present numbers. One who is gone keeps a place, under a number that no user has:
+    /// without any approver, the key's users would get the votes.
+    fn approvers(&self, old: NamedApprovers) -> NamedApprovers {
+        let present_id = |id| {
+            let name = self.backup.owner_name(id)?;
+            let deleted = || Some(id).filter(|id| self.present.owner_name(*id) == Some(name));
+            self.present.user_by_name(name).map(|user| user.id).or_else(deleted)
+        };
+        let unused_ids = (0..=u32::MAX).rev().map(UserId);
+        old.into_iter()
+            .zip(unused_ids)
+            .map(|((id, key), unused)| (present_id(id).unwrap_or(unused), key))
+            .collect()
+    }
+
     /// The present handle for one of the backup.
     fn handle(&mut self, old: Handle) -> Handle {
         let object = self.backup.stored_object(old);
@@ -337,6 +354,7 @@ impl<'a> RescuePlanner<'a> {
         set_ancestors(&mut object.meta, translated);
         rules.version.iter_mut().for_each(|version| version.first = first);
         access.deleted_users.clear();
+        access.approvers = self.approvers(std::mem::take(&mut access.approvers));
         for id in std::mem::take(&mut access.shared) {
             let name = self.backup.owner_name(id).unwrap_or_default();
             notes.push(
@@ -353,7 +371,7 @@ impl<'a> RescuePlanner<'a> {
                 },
             );
         }
-        if access.highest_quorum() > access.associated() {
+        if access.highest_quorum() > self.present.present_voters(access) {
             notes.push("too few users are left for its quorum: bring them back first, or it stays unusable".to_owned());
         }
         if let Some(ledger) = ledger.as_ref().filter(|_| rules.policy.uses_max > 0) {

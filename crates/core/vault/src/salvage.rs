@@ -204,6 +204,7 @@ impl State {
                 _ = lost.others.insert("a binding of a token's subject or a key")
             }
             RecordKey::Token(_) => _ = lost.others.insert("an unused quorum token"),
+            RecordKey::Request(_) => _ = lost.others.insert("a quorum request"),
             RecordKey::Waiting(_) => _ = lost.others.insert("a request to join"),
             RecordKey::Sealed(..) => {
                 _ = lost.others.insert("a spare copy of the cluster's secrets")
@@ -248,6 +249,8 @@ impl State {
         for id in stray.map(|record| record.id).collect::<Vec<_>>() {
             self.user_records.remove(id);
         }
+        // A lost record may be that of a requester, a key, or a decision.
+        self.quorum.requests.clear();
         self.quorum.tokens.retain(|_, token| {
             self.logins.contains_key(&token.login) && !lost.objects.contains_key(&token.key)
         });

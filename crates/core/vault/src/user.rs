@@ -62,6 +62,8 @@ pub struct User {
     pub epoch: u64,
     /// The user's registered key.
     pub signer: Option<Signer>,
+    /// Its key of P-256, P-384 or Ed25519 for requests: SubjectPublicKeyInfo, DER.
+    pub curve_key: Option<Vec<u8>>,
     /// The password before the last rotation. A plain change of the password drops it.
     pub previous: Option<Box<PreviousPassword>>,
 }
@@ -79,6 +81,7 @@ impl User {
             open_charges,
             epoch: 1,
             signer: None,
+            curve_key: None,
             previous: None,
         }
     }
@@ -137,7 +140,12 @@ impl User {
         Self { failures: 0, open_charges: Vec::new(), ..self }
     }
 
-    /// The key by which the user approves.
+    /// The key by which the user approves requests, if it has a choice.
+    pub fn request_key(&self) -> Option<&[u8]> {
+        self.curve_key.as_deref().or_else(|| self.approver())
+    }
+
+    /// The RSA key by which the user approves.
     #[must_use]
     pub fn approver(&self) -> Option<&[u8]> {
         self.signer.as_ref().filter(|signer| signer.quorum).map(|signer| &*signer.public_key)

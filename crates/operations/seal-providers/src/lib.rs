@@ -7,7 +7,6 @@ pub mod helper;
 mod kms;
 mod token;
 pub mod tpm;
-mod uri;
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -20,7 +19,7 @@ use strongroom_seal::SealKind;
 pub use self::command::CommandSetting;
 pub use self::kms::KmsSetting;
 pub use self::tpm::TpmSetting;
-pub use self::uri::KeyUri;
+pub use strongroom_token::KeyUri;
 
 /// What protects the root secrets of HSMs on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

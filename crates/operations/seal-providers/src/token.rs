@@ -8,7 +8,6 @@ use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::{Session, UserType};
-use cryptoki::slot::TokenInfo;
 use cryptoki::types::AuthPin;
 use strongroom_client::{Client, Config};
 use strongroom_crypto::{Hash, Key, Params, SecretBytes, mechanism};
@@ -64,37 +63,7 @@ pub(crate) fn unseal(
 }
 
 fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, UnsealError> {
-    let slots = module.get_slots_with_token().map_err(failed("cannot list the tokens"))?;
-    // Another reader may hold a card that the module does not know.
-    let infos: Vec<_> = slots.into_iter().map(|slot| (slot, module.get_token_info(slot))).collect();
-    let tokens: Vec<_> = infos
-        .iter()
-        .filter_map(|(slot, info)| Some((*slot, info.as_ref().ok()?)))
-        .filter(|(_, token)| token.token_initialized())
-        .collect();
-    let is_named = |token: &TokenInfo| {
-        [
-            ("token", token.label()),
-            ("serial", token.serial_number()),
-            ("manufacturer", token.manufacturer_id()),
-            ("model", token.model()),
-        ]
-        .iter()
-        .all(|(name, value)| uri.path.get(*name).is_none_or(|wanted| wanted == value.as_bytes()))
-    };
-    let [(slot, token)] =
-        tokens.iter().filter(|(_, token)| is_named(token)).collect::<Vec<_>>()[..]
-    else {
-        let labels: Vec<_> = tokens.iter().map(|(_, token)| token.label()).collect();
-        let failures = infos.iter().filter_map(|(slot, info)| {
-            Some(format!("; cannot read the token in slot {slot}: {}", info.as_ref().err()?))
-        });
-        return Err(format!(
-            "the URI must match exactly one token, and the module has {labels:?}{}",
-            String::from_iter(failures)
-        )
-        .into());
-    };
+    let (slot, token) = uri.find_token(module)?;
     if token.manufacturer_id() == "Strongroom" && is_configured(cluster_id) {
         return Err("the module is configured for the cluster that you are sealing, which could then never start again. Name another with x-env=STRONGROOM_CONFIG=FILE".into());
     }
@@ -105,7 +74,7 @@ fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, Un
     let pin = strongroom_files::read(&uri.pin_file, strongroom_files::text::decode)
         .map_err(failed(uri.pin_file.display()))?;
     let pin = pin.lines().find(|line| !line.is_empty()).ok_or("the PIN file is empty")?;
-    let session = module.open_ro_session(*slot).map_err(failed("C_OpenSession"))?;
+    let session = module.open_ro_session(slot).map_err(failed("C_OpenSession"))?;
     session.login(UserType::User, Some(&AuthPin::from(pin))).map_err(|error| match error {
         Pkcs11Error::Pkcs11(RvError::DeviceRemoved | RvError::TokenNotPresent, _) => {
             format!("C_Login: {error}").into()
@@ -136,10 +105,8 @@ struct TokenKey {
 
 impl TokenKey {
     fn find(session: Session, uri: &KeyUri) -> Result<Self, String> {
-        let mut template =
-            vec![Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::KeyType(KeyType::RSA)];
-        template.extend(uri.path.get("object").cloned().map(Attribute::Label));
-        template.extend(uri.path.get("id").cloned().map(Attribute::Id));
+        let mut template = uri.template(ObjectClass::PRIVATE_KEY);
+        template.push(Attribute::KeyType(KeyType::RSA));
         let found = session.find_objects(&template).map_err(failed("C_FindObjects"))?;
         let [handle] = found[..] else {
             return Err(format!(

@@ -65,6 +65,9 @@ pub(crate) struct RescueOptions {
     /// Under a `user` quorum: write a token into this file, and wait until the admins have signed it
     #[arg(long, value_name = "FILE")]
     approval: Option<PathBuf>,
+    /// Under a `user` quorum: file a request with this reason, and wait until the admins have approved it
+    #[arg(long, value_name = "REASON", conflicts_with = "approval")]
+    request: Option<String>,
 }
 
 impl SearchOptions {
@@ -185,17 +188,21 @@ fn rescue_from(
     if !found.parcel.is_empty() && !options.dry_run {
         let mut admin = log_in(session, options)?;
         let required = admin.approvals_required();
-        if required > 1 && options.approval.is_none() {
+        if required > 1 && options.approval.is_none() && options.request.is_none() {
             bail!(
-                "nothing was rescued: the `user` quorum needs {required} admins. Add --approval FILE"
+                "nothing was rescued: the `user` quorum needs {required} admins. Add --request REASON, or --approval FILE"
             );
         }
         prompts.confirm(
             "Rescue the missing keys as shown, with the rights and counts that they had then?",
         )?;
-        admin
-            .insert(found.parcel, options.approval.as_deref().filter(|_| required > 1))
-            .map_err(Error::Usage)?;
+        match options.request.clone() {
+            Some(reason) => admin.insert_on_request(found.parcel, reason),
+            None => {
+                admin.insert(found.parcel, options.approval.as_deref().filter(|_| required > 1))
+            }
+        }
+        .map_err(Error::Usage)?;
         for key in with(KeyPresence::Missing) {
             let moved = (key.present_handle != key.handle)
                 .then(|| format!(", under the new handle {:#018x}", key.present_handle));

@@ -56,7 +56,13 @@ pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Valu
                 SignCommand::RsaPkcsPss { data, pss } => hashing(RsaPss(pss), data),
                 SignCommand::Schnorr { data, tweak } => schnorr(data, tweak),
             };
-            sign(session, request?)
+            let mut request = request?;
+            if session.may_file_request()
+                && let Some(content) = readable_content(command)
+            {
+                (request.data, request.prehashed) = (content, false);
+            }
+            sign(session, request)
         }
         CryptoCommand::Verify(command) => {
             let (request, signature) = match command {
@@ -77,6 +83,20 @@ pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Valu
             verify(session, request?, signature)
         }
     }
+}
+
+/// The data, if it is hashed here, but approvers could read it as a certificate, CRL or CSR.
+fn readable_content(command: &SignCommand) -> Option<Vec<u8>> {
+    let (SignCommand::Ecdsa(args)
+    | SignCommand::RsaPkcs(args)
+    | SignCommand::RsaPkcsPss { data: args, .. }) = command
+    else {
+        return None;
+    };
+    let is_rereadable = args.input.data_path.as_ref().is_none_or(|path| path.is_file());
+    let data =
+        (args.data_type == DataType::Raw && is_rereadable).then(|| whole(&args.input).ok())??;
+    strongroom_pki::SignedContent::parse(&data).map(|_| data)
 }
 
 fn hashing<'a>(scheme: SignatureScheme<'_>, args: &'a DataArgs) -> Result<SignatureRequest<'a>> {

@@ -40,12 +40,18 @@ pub(crate) fn binary(path: &Path) -> Result<Vec<u8>> {
 /// The digest of a file of any size.
 pub(crate) fn digest(path: &Path, hash: Hash) -> Result<Vec<u8>> {
     let mut hasher = Hasher::new(hash);
+    for_each_block(path, |block| hasher.update(block))?;
+    Ok(hasher.finish())
+}
+
+/// Passes a file of any size to `consume`.
+pub(super) fn for_each_block(path: &Path, mut consume: impl FnMut(&[u8])) -> Result<()> {
     let mut file = std::fs::File::open(path).map_err(Error::file(path))?;
     let mut block = vec![0; 64 * 1024];
     loop {
         match file.read(&mut block).map_err(Error::file(path))? {
-            0 => return Ok(hasher.finish()),
-            length => hasher.update(&block[..length]),
+            0 => return Ok(()),
+            length => consume(&block[..length]),
         }
     }
 }

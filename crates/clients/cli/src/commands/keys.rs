@@ -8,14 +8,16 @@ use serde_json::{Value, json};
 use strongroom_client::{Call as _, Search, named_keys};
 use strongroom_files::pem;
 use strongroom_wire::message::{
-    DestroyObject, FindObjects, KeyInfo, SetAttributes, ShareKey, Template,
+    DestroyObject, FindObjects, KeyInfo, SetApprovers, SetAttributes, ShareKey, Template,
 };
 
 use super::{Session, attest, generate, import, lifecycle, rules, wallets, wrapping};
 use crate::attributes::{self, ulong};
 use crate::error::{Error, Result, bail, unless_deleted, usage};
 use crate::filter::{FilterCriterion, KeyFilter};
-use crate::grammar::{DeriveCommand, KeyCommand, KeyFileEncoding, Role, ShareArgs};
+use crate::grammar::{
+    DeriveCommand, KeyCommand, KeyFileEncoding, Role, ShareArgs, named_approvers,
+};
 use crate::key::KeyAttributes;
 use crate::key_file::{self, PublicKeyParts};
 
@@ -24,7 +26,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> 
         KeyCommand::List { filter, max_items, starting_token, verbose } => {
             list(session, filter, starting_token.unwrap_or(0), *max_items, *verbose)
         }
-        KeyCommand::Delete { filter } => {
+        KeyCommand::Delete { filter, .. } => {
             let handle = session.find_one(filter)?;
             session.destroy_object(DestroyObject { handle })?;
             lifecycle::tell_period(session, handle);
@@ -60,6 +62,15 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> 
         KeyCommand::Transfer(args) => lifecycle::transfer(session, args),
         KeyCommand::Share(args) => share(session, args, true),
         KeyCommand::Unshare(args) => share(session, args, false),
+        KeyCommand::SetApprovers(args) => {
+            let handle = session.find_one(&args.filter)?;
+            session.set_approvers(SetApprovers {
+                handle,
+                approvers: named_approvers(&args.approvers),
+                renewed: args.renew_keys.clone(),
+            })?;
+            Ok(json!({ "key": session.show(handle)? }))
+        }
         KeyCommand::Attest(args) => attest::run(session, args),
         KeyCommand::SetPolicy(args) => rules::set_policy(session, args),
         KeyCommand::Tag(args) => rules::tag(session, args),

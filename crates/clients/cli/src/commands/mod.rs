@@ -3,6 +3,7 @@
 //!
 //! - `cluster`, `mtls`, `security_domain`: `cluster …`.
 //! - `users`, `workloads`, `quorum`, `tokens`: `user …`, `quorum …`, and their token files.
+//! - `requests`: `quorum request …`. `review` and `request_words` show what is signed, and `signing_key` signs it.
 //! - `keys`, `generate`, `import`, `wrapping`, `rules`, `attest`, `replicate`, `wallets`: `key …`.
 //! - `lifecycle`: deleted keys and users, and transfers. `rescue`: an admin's part of `strongroom backup rescue`.
 //! - `crypto`: `crypto …`. `files`: the input files of all commands.
@@ -18,9 +19,13 @@ mod lifecycle;
 mod mtls;
 mod quorum;
 pub(crate) mod replicate;
+pub(crate) mod request_words;
+pub(crate) mod requests;
 pub(crate) mod rescue;
+mod review;
 pub(crate) mod rules;
 mod security_domain;
+mod signing_key;
 mod tokens;
 mod users;
 mod wallets;
@@ -29,12 +34,16 @@ pub(crate) mod wrapping;
 
 use serde_json::{Value, json};
 use strongroom_client::{Call, CallOptions};
+use strongroom_vault::quorum::Service;
 use strongroom_wire::message as wire;
 use strongroom_wire::message::{ClusterPhase, Operation, Outcome};
 
 use crate::backend::{Backend, ChallengeSigner};
 use crate::error::{Error, Result, bail, usage};
-use crate::grammar::{Command, MfaFactor, Password, PasswordArg, QuorumCommand, Role};
+use crate::grammar::{
+    Command, MfaFactor, Password, PasswordArg, QuorumCommand, RequestArgs, RequestCommand, Role,
+    TokenCommand,
+};
 
 /// A source of passwords.
 pub(crate) trait PasswordPrompt {
@@ -182,16 +191,54 @@ impl Session {
                  CLOUDHSM_PIN=user:password"
             );
         }
-        let approvals = command.approvals();
-        let approvals = approvals.iter().map(|path| tokens::read_approval(path));
-        self.options = CallOptions {
-            approvals: approvals.collect::<Result<_, _>>()?,
+        let (tokens, request) = command.approvals();
+        let approvals = tokens.into_iter().map(tokens::read_approval).collect::<Result<_, _>>()?;
+        let options = CallOptions {
+            approvals,
             access: command.access(),
-            ..CallOptions::default()
+            ..request.map(RequestArgs::options).unwrap_or_default()
         };
-        let result = self.run_command(command, prompt);
-        self.options = CallOptions::default();
+        self.with_options(options, |session| {
+            if session.options.access.as_ref().is_some_and(|access| !access.approvers.is_empty()) {
+                // This fails if any HSM is too old to know approvers, and so would make the key without them.
+                session
+                    .list_requests(wire::ListRequests { after: u32::MAX, ..Default::default() })?;
+            }
+            session.run_command(command, prompt)
+        })
+    }
+
+    /// Sends `options` with each operation of `calls`. If a quorum is missing, says what to do.
+    fn with_options<T>(
+        &mut self,
+        options: CallOptions,
+        calls: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        self.options = options;
+        let result = calls(self);
+        let options = std::mem::take(&mut self.options);
+        // The error itself stays as CloudHSM's.
+        if let Err(Error::Hsm { message, .. }) = &result
+            && [Service::User, Service::KeyUsage]
+                .iter()
+                .any(|service| service.lacking().message == *message)
+        {
+            eprintln!(
+                "note: {}",
+                match (options.intent, options.approvals.is_empty()) {
+                    (None, true) => "this needs a quorum: add --request REASON",
+                    (_, false) =>
+                        "the token has too few signatures, was used already, or has ended with the login that generated it. --request REASON needs no token",
+                    (Some(_), true) => "--request needs HSMs of version 0.5.0",
+                }
+            );
+        }
         result
+    }
+
+    /// Whether the running command has `--request`.
+    fn may_file_request(&self) -> bool {
+        self.options.intent.is_some()
     }
 
     fn run_command(&mut self, command: &Command, prompt: &mut dyn PasswordPrompt) -> Result<Value> {
@@ -217,7 +264,12 @@ impl Session {
             }
             Command::Cluster(command) => cluster::run(self, command, prompt),
             Command::User(command) => users::run(self, command, prompt),
-            Command::Quorum(QuorumCommand::TokenSign(command)) => quorum::run(self, command),
+            Command::Quorum(QuorumCommand::TokenSign(command)) => {
+                quorum::run(self, command, prompt)
+            }
+            Command::Quorum(QuorumCommand::Request(command)) => {
+                requests::run(self, command, prompt)
+            }
             Command::Key(command) => keys::run(self, command),
             Command::Crypto(command) => crypto::run(self, command),
         }
@@ -237,6 +289,24 @@ impl Call for &mut Session {
 
     fn call(self, operation: Operation) -> Result<Option<Outcome>> {
         self.backend.call_with(operation, self.options.clone())
+    }
+}
+
+/// Runs a command that needs no cluster; `None` for any other.
+pub(crate) fn run_offline(
+    command: &Command,
+    prompt: &mut dyn PasswordPrompt,
+) -> Option<Result<Value>> {
+    match command {
+        Command::Quorum(QuorumCommand::Request(RequestCommand::Sign { file, review })) => {
+            Some(requests::sign_file(file, review, prompt))
+        }
+        Command::Quorum(QuorumCommand::TokenSign(TokenCommand::Sign {
+            token,
+            username,
+            signing,
+        })) => Some(tokens::sign(token, username, signing, prompt)),
+        _ => None,
     }
 }
 

@@ -5,18 +5,27 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use strongroom_client::Call as _;
+use strongroom_vault::quorum;
 use strongroom_wire::message::{
     ChangeMfa, DeleteQuorumTokens, GenerateQuorumToken, QuorumService, QuorumValuesReply,
     RegisterQuorumKey, SetQuorumValue, SetTokenTimeouts, SignerKey,
 };
 
-use super::{PasswordPrompt, Session, files, tokens, users};
+use super::signing_key::{SignaturePurpose, SigningKey};
+use super::{PasswordPrompt, Session, files, request_words, tokens, users};
 use crate::error::{Error, Result, bail, usage};
 use crate::grammar::{ChangeMfaArgs, RegisterCommand, TimeoutArgs, TokenCommand, TokenScope};
 use crate::key::KeyAttributes;
 
-pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value> {
+pub(super) fn run(
+    session: &mut Session,
+    command: &TokenCommand,
+    prompt: &mut dyn PasswordPrompt,
+) -> Result<Value> {
     match command {
+        TokenCommand::Sign { token, username, signing } => {
+            tokens::sign(token, username, signing, prompt)
+        }
         TokenCommand::Generate { service, token, filter } => {
             let service = service.wire();
             let of_key = matches!(service, QuorumService::KeyUsage | QuorumService::KeyManagement);
@@ -31,7 +40,7 @@ pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value
             let data = session.token(service, key)?;
             match service {
                 QuorumService::Registration => tokens::write_registration(token, &data)?,
-                _ => tokens::write_approval(token, service, key, &data)?,
+                _ => tokens::write_approval(token, &data)?,
             }
             Ok(json!({ "path": token }))
         }
@@ -42,8 +51,13 @@ pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value
             Ok(json!("Deletion of quorum token(s) successful"))
         }
         TokenCommand::ListQuorumValues => {
-            let QuorumValuesReply { user, quorum, cluster, .. } = session.quorum_values()?;
-            Ok(json!({ "user": user, "quorum": quorum, "cluster": cluster }))
+            let QuorumValuesReply { user, quorum, cluster, enforces_requests, .. } =
+                session.quorum_values()?;
+            let mut values = json!({ "user": user, "quorum": quorum, "cluster": cluster });
+            if enforces_requests {
+                values["requests-enforced"] = json!(true);
+            }
+            Ok(values)
         }
         TokenCommand::SetQuorumValue { service, value, .. } => {
             let set = SetQuorumValue { service: service.wire().into(), value: *value };
@@ -96,12 +110,40 @@ fn list(session: &mut Session) -> Result<Value> {
 }
 
 /// `user change-quorum token-sign register`
-pub(super) fn register(session: &mut Session, command: &RegisterCommand) -> Result<Value> {
-    let RegisterCommand::Register { public_key, signed_token } = command;
-    let key = tokens::read_registration(signed_token, files::public_key(public_key)?)?;
+pub(super) fn register(
+    session: &mut Session,
+    command: &RegisterCommand,
+    prompt: &mut dyn PasswordPrompt,
+) -> Result<Value> {
+    let RegisterCommand::Register { sign_with, public_key, signed_token } = command;
+    let key = match (sign_with, public_key, signed_token) {
+        (Some(name), ..) => {
+            let key = SigningKey::open(name, prompt)?;
+            if key.is_rsa() {
+                // The proof below does not show that a card has PSS.
+                key.sign(SignaturePurpose::Request, b"strongroom trial signature")?;
+            }
+            let approval_data = session.token(QuorumService::Registration, None)?;
+            if !matches!(quorum::decode(&approval_data), Some((quorum::Service::Registration, ..)))
+            {
+                return Err(Error::UnexpectedReply("GenerateQuorumToken"));
+            }
+            let signature = key.sign(SignaturePurpose::Token, &approval_data)?;
+            SignerKey { public_key: key.public_key, approval_data, signature }
+        }
+        (None, Some(public_key), Some(token)) => {
+            tokens::read_registration(token, files::public_key(public_key)?)?
+        }
+        _ => bail!("Give --sign-with, or --public-key and --signed-token"),
+    };
+    let fingerprint = request_words::fingerprint(&key.public_key);
     session.register_quorum_key(RegisterQuorumKey { key: Some(key) })?;
     let (name, role) = session.user().ok_or_else(|| usage!("Not logged in"))?;
-    Ok(json!({ "username": name, "role": users::role_name(role.wire()) }))
+    let mut shown = json!({ "username": name, "role": users::role_name(role.wire()) });
+    if sign_with.is_some() {
+        shown["key"] = json!(fingerprint);
+    }
+    Ok(shown)
 }
 
 /// `user change-mfa token-sign`

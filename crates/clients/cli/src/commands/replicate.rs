@@ -1,12 +1,13 @@
 //! `key replicate` and `user replicate`: from one cluster to a clone of it. The data is masked: only HSMs open it.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use strongroom_client::Call as _;
-use strongroom_wire::message::{Approval, ExtractMasked, InsertMasked, MaskingKeysReply};
+use strongroom_client::CallOptions;
+use strongroom_wire::message::{ExtractMasked, InsertMasked, MaskingKeysReply};
 
-use super::{Session, tokens, users};
+use super::{Session, requests, tokens, users};
 use crate::error::{Result, bail};
 use crate::grammar::{Command, KeyCommand, UserCommand};
 
@@ -47,19 +48,27 @@ pub(crate) fn run(
         _ => bail!("Internal error: expected a replicate command. Please report it"),
     };
     // Read both files before a token is spent.
-    let read = |path: Option<&Path>| path.map(tokens::read_approval).transpose();
-    let source_approval = read(clusters.approval.as_deref())?;
-    let destination_approval = read(clusters.destination_approval.as_deref())?;
+    let options = |tokens: &[PathBuf]| -> Result<CallOptions> {
+        let approvals =
+            tokens.iter().map(|path| tokens::read_approval(path)).collect::<Result<_>>()?;
+        Ok(CallOptions { approvals, ..clusters.request.options() })
+    };
+    let source_options = options(&clusters.approval)?;
+    // Each run makes other masked data, so the destination's request can't be left for the next.
+    let destination_options = CallOptions {
+        wait: Some(requests::print_waiting),
+        ..options(clusters.destination_approval.as_slice())?
+    };
     let (name, all_versions) = (what.user.clone(), what.all_versions);
     let keys = destination.masking_keys()?;
     let MaskingKeysReply { fingerprints, cluster_id } = keys;
     let extract = ExtractMasked { cluster_id, fingerprints, ..what };
-    let masked = with_approval(source, source_approval, |it| it.extract_masked(extract))?;
+    let masked = source.with_options(source_options, |it| it.extract_masked(extract))?;
     if all_versions && !masked.has_all_versions {
         bail!("--all-versions needs version 0.5.0 in the source cluster: upgrade it first");
     }
     let insert = InsertMasked { masked: masked.masked };
-    match with_approval(destination, destination_approval, |it| it.insert_masked(insert))? {
+    match destination.with_options(destination_options, |it| it.insert_masked(insert))? {
         Some(handle) => {
             let mut data = json!({ "key": destination.show(handle)?, "message": "Successfully replicated key" });
             if !masked.versions_left_out.is_empty() {
@@ -74,17 +83,4 @@ pub(crate) fn run(
             "user": users::find(destination, &name)?, "message": "Successfully replicated user"
         })),
     }
-}
-
-fn with_approval<T>(
-    session: &mut Session,
-    approval: Option<Approval>,
-    call: impl FnOnce(&mut Session) -> T,
-) -> T {
-    if let Some(approval) = approval {
-        session.approve_next(approval);
-    }
-    let result = call(session);
-    session.clear_approvals();
-    result
 }

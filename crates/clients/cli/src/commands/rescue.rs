@@ -3,8 +3,10 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use strongroom_client::{Call, Config};
-use strongroom_wire::message::{Approval, InsertMasked, QuorumService, QuorumValuesReply, Role};
+use strongroom_client::{Call, CallOptions, Config};
+use strongroom_wire::message::{
+    Approval, InsertMasked, QuorumService, QuorumValuesReply, RequestIntent, Role,
+};
 
 use super::{Session, quorum, tokens};
 use crate::error::{Result, bail};
@@ -68,10 +70,27 @@ impl AdminLogin {
         insert().map_err(|error| error.to_string())
     }
 
+    /// The same under a quorum request with this reason. It waits for the approvals.
+    ///
+    /// # Errors
+    /// If the request is denied or expires, or the cluster refuses.
+    pub fn insert_on_request(&mut self, parcel: Vec<u8>, reason: String) -> Result<(), String> {
+        let intent = Some(RequestIntent { reason, ..RequestIntent::default() });
+        let options = CallOptions {
+            intent,
+            wait: Some(super::requests::print_waiting),
+            ..CallOptions::default()
+        };
+        let inserted = self
+            .session
+            .with_options(options, |it| it.insert_masked(InsertMasked { masked: parcel }));
+        inserted.map(drop).map_err(|error| error.to_string())
+    }
+
     fn wait_for_approval(&mut self, file: &Path) -> Result<Approval> {
         let (data, required) =
             (self.session.token(QuorumService::User, None)?, self.quorum.user as usize);
-        tokens::write_approval(file, QuorumService::User, None, &data)?;
+        tokens::write_approval(file, &data)?;
         let seconds = self.quorum.timeouts.unwrap_or_default().generated;
         eprintln!(
             "Waiting up to {seconds} s for {required} admins to add their signatures to {}",

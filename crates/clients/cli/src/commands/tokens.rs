@@ -12,8 +12,14 @@ use strongroom_crypto::Hash;
 use strongroom_wire::limits::APPROVAL_SIGNATURES_MAX;
 use strongroom_wire::message::{Approval, ApprovalSignature, QuorumService, SignerKey};
 
-use crate::error::{Error, Result, usage};
+use super::review::Review;
+use super::signing_key::{SignaturePurpose, SigningKey};
+use super::{PasswordPrompt, request_words};
+use crate::attributes::parse_number;
+use crate::error::{Error, Result, bail, usage};
+use crate::grammar::SigningArgs;
 use crate::key::KeyAttributes;
+use crate::times;
 
 const VERSION: &str = "2.0";
 
@@ -36,17 +42,14 @@ fn token_of(approval_data: &[u8]) -> String {
 }
 
 /// The file of a token for approvers to sign.
-pub(super) fn write_approval(
-    path: &Path,
-    service: QuorumService,
-    key: Option<u64>,
-    approval_data: &[u8],
-) -> Result<()> {
+pub(super) fn write_approval(path: &Path, approval_data: &[u8]) -> Result<()> {
+    let (service, key, ..) =
+        decode(approval_data).ok_or(Error::UnexpectedReply("GenerateQuorumToken"))?;
     let mut file = Map::new();
     file.insert("version".into(), json!(VERSION));
-    if let Some(handle) = key {
-        file.insert("service".into(), json!(service_name(service)));
-        file.insert("key_reference".into(), json!(KeyAttributes::reference_of(handle)));
+    file.insert("service".into(), json!(service_name(service)));
+    if key != 0 {
+        file.insert("key_reference".into(), json!(KeyAttributes::reference_of(key)));
     }
     file.insert("approval_data".into(), json!(BASE64_STANDARD.encode(approval_data)));
     file.insert("token".into(), json!(token_of(approval_data)));
@@ -70,17 +73,105 @@ pub(super) fn write_factor(path: &Path, approval_data: &[u8]) -> Result<()> {
     write(path, &json!({ "version": VERSION, "tokens": [token] }))
 }
 
-fn write(path: &Path, file: &Value) -> Result<()> {
+pub(super) fn write(path: &Path, file: &Value) -> Result<()> {
     std::fs::write(path, format!("{file:#}\n")).map_err(Error::file(path))
 }
 
-/// Reads the approvers' signatures.
-pub(super) fn read_approval(path: &Path) -> Result<Approval> {
+/// A token's service, key, requester and time in seconds.
+fn decode(approval_data: &[u8]) -> Option<(QuorumService, u64, &str, u64)> {
+    let (service, key, user, seconds) = strongroom_vault::quorum::decode(approval_data)?;
+    Some((QuorumService::try_from(service as i32).ok()?, key.0, user, seconds))
+}
+
+/// A token's file and its approval data, if the fields that people read agree with the bytes that they sign.
+fn read_token(path: &Path) -> Result<(Value, Vec<u8>)> {
     let file = read(path)?;
     let approval_data = bytes(path, &file, "approval_data")?;
     if file["token"].as_str() != Some(&token_of(&approval_data)) {
         return Err(wrong(path, "its token is not the SHA-256 of its approval_data"));
     }
+    let (service, key, ..) =
+        decode(&approval_data).ok_or_else(|| wrong(path, "its approval_data is not a token"))?;
+    let (name, reference) = (&file["service"], &file["key_reference"]);
+    let is_same_key = reference.is_null() || reference.as_str().and_then(parse_number) == Some(key);
+    if !is_same_key || !(name.is_null() || name == service_name(service)) {
+        let signed = request_words::quorum(service, key);
+        return Err(wrong(
+            path,
+            &format!(
+                "somebody has changed its service or key_reference. The bytes to sign are for {signed}"
+            ),
+        ));
+    }
+    Ok((file, approval_data))
+}
+
+/// `quorum token-sign sign`
+pub(super) fn sign(
+    path: &Path,
+    username: &str,
+    signing: &SigningArgs,
+    prompt: &mut dyn PasswordPrompt,
+) -> Result<Value> {
+    let (mut file, data) = read_token(path)?;
+    let (service, key, user, seconds) =
+        decode(&data).ok_or_else(|| wrong(path, "its approval_data is not a token"))?;
+    let (role, power) = match service {
+        QuorumService::User => (
+            "admin",
+            "create, delete or take over any user, also an admin, or replicate any key".to_owned(),
+        ),
+        QuorumService::Quorum => ("admin", "set any quorum value, also to 1".to_owned()),
+        QuorumService::Cluster => {
+            ("admin", "set any policy of the cluster, or purge any deleted keys".to_owned())
+        }
+        QuorumService::KeyUsage => ("crypto-user", format!("use key {key:#018x} on any data")),
+        QuorumService::KeyManagement => {
+            ("crypto-user", format!("export, share, transfer or change key {key:#018x}"))
+        }
+        _ => {
+            return Err(wrong(
+                path,
+                "it is for a login or a registration, and not for an approval",
+            ));
+        }
+    };
+    let facts = [
+        ("service", service_name(service).to_owned()),
+        ("generated", times::shown(seconds.saturating_mul(1000))),
+        (
+            "note",
+            "a token names neither its cluster nor the operation: prefer --request".to_owned(),
+        ),
+    ];
+    let facts = facts.map(|(name, value)| (name.to_owned(), value)).into();
+    Review {
+        summary: format!("{user:?} can once {power}"),
+        facts,
+        hash: Hash::Sha256.digest(&data).to_vec(),
+    }
+    .confirm(signing, prompt)?;
+    let key = SigningKey::open(&signing.sign_with, prompt)?;
+    if !key.is_rsa() {
+        bail!("Only an RSA key signs tokens: use yours, or have the command run with --request");
+    }
+    let (username, signature) = (
+        username.to_lowercase(),
+        BASE64_STANDARD.encode(key.sign(SignaturePurpose::Token, &data)?),
+    );
+    let signatures = file["signatures"]
+        .as_array_mut()
+        .ok_or_else(|| wrong(path, "it has no list of signatures"))?;
+    signatures.retain(|other| other["username"] != username);
+    signatures.push(json!({ "username": username, "role": role, "signature": signature }));
+    let count = signatures.len();
+    write(path, &file)?;
+    Ok(json!({ "path": path, "signatures": count }))
+}
+
+/// Reads the approvers' signatures.
+pub(super) fn read_approval(path: &Path) -> Result<Approval> {
+    let (file, approval_data) = read_token(path)?;
     let signatures =
         file["signatures"].as_array().ok_or_else(|| wrong(path, "it has no list of signatures"))?;
     if signatures.len() > APPROVAL_SIGNATURES_MAX {
@@ -160,15 +251,18 @@ mod tests {
     #[test]
     fn a_token_is_the_hash_of_its_data_and_a_file_that_says_else_is_none() {
         let path = file("approval");
-        write_approval(&path, QuorumService::KeyUsage, Some(0x68_0006), b"data").ok().unwrap();
+        let about =
+            (strongroom_vault::quorum::Service::KeyUsage, 1, strongroom_vault::Handle(0x68_0006));
+        let data = strongroom_vault::quorum::approval_data(about, &[7; 16], "alice", 1);
+        write_approval(&path, &data).ok().unwrap();
         let mut value = read(&path).ok().unwrap();
         assert_eq!(value["key_reference"], "0x0000000000680006");
         assert_eq!(value["service"], "key-usage");
-        assert_eq!(value["token"], token_of(b"data"));
+        assert_eq!(value["token"], token_of(&data));
         value["signatures"] = json!([{"username": "a", "role": "admin", "signature": "AQID"}]);
         write(&path, &value).ok().unwrap();
         let approval = read_approval(&path).ok().unwrap();
-        assert_eq!(approval.approval_data, b"data");
+        assert_eq!(approval.approval_data, data);
         assert_eq!(approval.signatures[0].signature, [1, 2, 3]);
         value["token"] = json!(token_of(b"other"));
         write(&path, &value).ok().unwrap();

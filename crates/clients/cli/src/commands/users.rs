@@ -82,7 +82,7 @@ pub(super) fn run(
             quorum::change_mfa(session, args, prompt)
         }
         UserCommand::ChangeQuorum(ChangeQuorumCommand::TokenSign(command)) => {
-            quorum::register(session, command)
+            quorum::register(session, command, prompt)
         }
     }
 }

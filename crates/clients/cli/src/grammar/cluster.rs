@@ -71,7 +71,7 @@ impl ClusterCommand {
         )
     }
 
-    pub(super) fn approval(&self) -> &Option<PathBuf> {
+    pub(super) fn approval(&self) -> Option<&ApprovalArg> {
         match self {
             Self::Mtls(
                 MtlsCommand::RegisterTrustAnchor { approval, .. }
@@ -87,8 +87,8 @@ impl ClusterCommand {
             | Self::SecurityDomain(
                 SecurityDomainCommand::Create { approval, .. }
                 | SecurityDomainCommand::Delete { approval },
-            ) => &approval.approval,
-            _ => &None,
+            ) => Some(approval),
+            _ => None,
         }
     }
 }

@@ -151,17 +151,17 @@ pub(crate) struct MlDsaArgs {
 }
 
 impl CryptoCommand {
-    pub(super) fn approval(&self) -> &Option<PathBuf> {
-        let Self::Sign(command) = self else { return &None };
+    pub(super) fn approval(&self) -> Option<&ApprovalArg> {
+        let Self::Sign(command) = self else { return None };
         match command {
             SignCommand::Ecdsa(data)
             | SignCommand::Ed25519ph(data)
             | SignCommand::RsaPkcs(data)
-            | SignCommand::RsaPkcsPss { data, .. } => &data.approval.approval,
+            | SignCommand::RsaPkcsPss { data, .. } => Some(&data.approval),
             SignCommand::Ed25519(plain) | SignCommand::Schnorr { data: plain, .. } => {
-                &plain.approval.approval
+                Some(&plain.approval)
             }
-            SignCommand::MlDsa(args) => &args.plain.approval.approval,
+            SignCommand::MlDsa(args) => Some(&args.plain.approval),
         }
     }
 }

@@ -48,6 +48,8 @@ pub(crate) enum KeyCommand {
         /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 1.., required = true)]
         filter: Vec<FilterCriterion>,
+        #[command(flatten)]
+        request: super::RequestArgs,
     },
     /// List the deleted keys that can still be brought back: your own, or as an admin all.
     ListDeleted(ListDeletedArgs),
@@ -76,6 +78,8 @@ pub(crate) enum KeyCommand {
     Share(ShareArgs),
     /// Stop sharing a key with a crypto user.
     Unshare(ShareArgs),
+    /// Name the approvers of one key that has a quorum.
+    SetApprovers(super::SetApproversArgs),
     /// Limit a key's mechanisms, dates, networks and number of uses.
     SetPolicy(PolicyArgs),
     /// Tag one key.
@@ -127,23 +131,21 @@ pub(crate) enum KeyCommand {
 }
 
 impl KeyCommand {
-    pub(super) fn approvals(&self) -> [&Option<PathBuf>; 2] {
-        match self {
-            Self::SetAttribute { approval, .. } => [&approval.approval, &None],
-            Self::Share(args) | Self::Unshare(args) => [&args.approval.approval, &None],
-            Self::Derive(DeriveCommand::Bip32(args)) => [&args.approval.approval, &None],
-            Self::Undelete(UndeleteArgs { key, .. }) | Self::Purge(key) => {
-                [&key.approval.approval, &None]
-            }
-            Self::SetPolicy(args) => [&args.approval.approval, &None],
-            Self::Tag(args) => [&args.approval.approval, &None],
-            Self::Untag(args) => [&args.approval.approval, &None],
-            Self::Rotate(args) => [&args.approval.approval, &None],
-            Self::SetRotation(args) => [&args.approval.approval, &None],
-            Self::Wrap(command) => command.args().approvals(),
-            Self::Unwrap(command) => [&command.args().approval.approval, &None],
-            _ => [&None, &None],
-        }
+    pub(super) fn approval(&self) -> Option<&ApprovalArg> {
+        Some(match self {
+            Self::SetAttribute { approval, .. } => approval,
+            Self::Share(args) | Self::Unshare(args) => &args.approval,
+            Self::Derive(DeriveCommand::Bip32(args)) => &args.approval,
+            Self::Undelete(UndeleteArgs { key, .. }) | Self::Purge(key) => &key.approval,
+
+            Self::SetPolicy(args) => &args.approval,
+            Self::Tag(args) => &args.approval,
+            Self::Untag(args) => &args.approval,
+            Self::Rotate(args) => &args.approval,
+            Self::SetRotation(args) => &args.approval,
+            Self::Unwrap(command) => &command.args().approval,
+            _ => return None,
+        })
     }
 
     pub(super) fn access(&self) -> Option<KeyAccess> {
@@ -157,6 +159,7 @@ impl KeyCommand {
                 | PairCommand::MlDsa { pair, .. },
             ) => access(
                 &pair.share_crypto_users,
+                &pair.approvers,
                 pair.manage_private_key_quorum_value,
                 pair.use_private_key_quorum_value,
             ),
@@ -166,9 +169,15 @@ impl KeyCommand {
     }
 }
 
-fn access(users: &[String], manage: Option<u32>, uses: Option<u32>) -> Option<KeyAccess> {
+fn access(
+    users: &[String],
+    approvers: &[String],
+    manage: Option<u32>,
+    uses: Option<u32>,
+) -> Option<KeyAccess> {
     let access = KeyAccess {
         shared_users: users.to_vec(),
+        approvers: super::named_approvers(approvers),
         manage_quorum: manage.unwrap_or(0),
         use_quorum: uses.unwrap_or(0),
     };
@@ -193,6 +202,10 @@ pub(crate) struct AccessArgs {
     /// Crypto users that may use the key.
     #[arg(long, num_args = 1.., value_name = "USERNAME")]
     pub(crate) share_crypto_users: Vec<String>,
+    /// The only users who approve for it, each with the signing key that it has registered. Every change then needs the
+    /// higher quorum value.
+    #[arg(long, num_args = 1.., value_delimiter = ',', value_name = "USERNAME")]
+    pub(crate) approvers: Vec<String>,
     /// How many of its users must approve wrapping, sharing or changing it, or unwrapping with it: 0 to 8.
     #[arg(long)]
     pub(crate) manage_key_quorum_value: Option<u32>,
@@ -203,7 +216,12 @@ pub(crate) struct AccessArgs {
 
 impl AccessArgs {
     fn message(&self) -> Option<KeyAccess> {
-        access(&self.share_crypto_users, self.manage_key_quorum_value, self.use_key_quorum_value)
+        access(
+            &self.share_crypto_users,
+            &self.approvers,
+            self.manage_key_quorum_value,
+            self.use_key_quorum_value,
+        )
     }
 }
 
@@ -320,6 +338,10 @@ pub(crate) struct PairArgs {
     /// Crypto users that may use the private key.
     #[arg(long, num_args = 1.., value_name = "USERNAME")]
     pub(crate) share_crypto_users: Vec<String>,
+    /// The only users who approve for it, each with the signing key that it has registered. Every change then needs the
+    /// higher quorum value.
+    #[arg(long, num_args = 1.., value_delimiter = ',', value_name = "USERNAME")]
+    pub(crate) approvers: Vec<String>,
     /// How many users of the private key must approve wrapping, sharing or changing it, or unwrapping with it: 0 to 8.
     #[arg(long)]
     pub(crate) manage_private_key_quorum_value: Option<u32>,

@@ -64,8 +64,10 @@ pub(crate) struct TransferArgs {
 pub(crate) struct ApprovalsArg {
     /// File with a signed quorum token, if this operation needs approval. Repeat it for each key that is transferred and
     /// has a key-management quorum.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "request")]
     pub(crate) approval: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) request: super::RequestArgs,
 }
 
 /// `user undelete`

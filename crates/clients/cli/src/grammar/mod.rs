@@ -10,6 +10,7 @@ mod crypto;
 mod key;
 mod lifecycle;
 mod quorum;
+mod requests;
 mod rules;
 mod security_domain;
 mod values;
@@ -27,6 +28,7 @@ pub(crate) use crypto::*;
 pub(crate) use key::*;
 pub(crate) use lifecycle::*;
 pub(crate) use quorum::*;
+pub(crate) use requests::*;
 pub(crate) use rules::*;
 pub(crate) use security_domain::SecurityDomainCommand;
 pub(crate) use values::*;
@@ -118,6 +120,7 @@ impl Command {
             Self::Login { .. } | Self::Logout | Self::User(UserCommand::List) => false,
             Self::Cluster(command) => command.needs_login(),
             Self::Quorum(QuorumCommand::TokenSign(command)) => command.needs_login(),
+            Self::Quorum(QuorumCommand::Request(RequestCommand::Sign { .. })) => false,
             _ => true,
         }
     }
@@ -131,21 +134,43 @@ impl Command {
         }
     }
 
-    /// The files of approvals that were given.
-    pub(crate) fn approvals(&self) -> Vec<&Path> {
-        let given: [&Option<PathBuf>; 2] = match self {
+    /// The files of tokens that were given, and the options for a request if the command has them.
+    pub(crate) fn approvals(&self) -> (Vec<&Path>, Option<&RequestArgs>) {
+        let given = match self {
             Self::User(UserCommand::Delete { approvals, .. })
             | Self::Key(KeyCommand::Transfer(TransferArgs { approvals, .. })) => {
-                return approvals.approval.iter().map(PathBuf::as_path).collect();
+                return (
+                    approvals.approval.iter().map(PathBuf::as_path).collect(),
+                    Some(&approvals.request),
+                );
             }
-            Self::User(command) => [command.approval(), &None],
-            Self::Cluster(command) => [command.approval(), &None],
-            Self::Quorum(QuorumCommand::TokenSign(command)) => [command.approval(), &None],
-            Self::Key(command) => command.approvals(),
-            Self::Crypto(command) => [command.approval(), &None],
-            Self::Login { .. } | Self::Logout => [&None, &None],
+            Self::Key(
+                KeyCommand::Delete { request, .. }
+                | KeyCommand::SetApprovers(SetApproversArgs { request, .. }),
+            ) => {
+                return (Vec::new(), Some(request));
+            }
+            Self::Key(KeyCommand::Wrap(command)) => {
+                let WrapArgs { wrapping_approval, payload_approval, request, .. } = command.args();
+                return (
+                    [wrapping_approval, payload_approval]
+                        .into_iter()
+                        .filter_map(Option::as_deref)
+                        .collect(),
+                    Some(request),
+                );
+            }
+            Self::User(command) => command.approval(),
+            Self::Cluster(command) => command.approval(),
+            Self::Quorum(command) => command.approval(),
+            Self::Key(command) => command.approval(),
+            Self::Crypto(command) => command.approval(),
+            Self::Login { .. } | Self::Logout => None,
         };
-        given.into_iter().filter_map(Option::as_deref).collect()
+        (
+            given.iter().filter_map(|it| it.approval.as_deref()).collect(),
+            given.map(|it| &it.request),
+        )
     }
 
     /// The users who share the keys that it makes, and their quorum values.
@@ -166,12 +191,14 @@ pub(crate) enum MfaFactor {
     },
 }
 
-/// `--approval`
+/// `--approval` or `--request`
 #[derive(Args)]
 pub(crate) struct ApprovalArg {
     /// File with a signed quorum token, if this operation needs approval.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "request")]
     pub(crate) approval: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) request: RequestArgs,
 }
 
 /// `user …`
@@ -249,7 +276,7 @@ pub(crate) enum UserCommand {
 }
 
 impl UserCommand {
-    fn approval(&self) -> &Option<PathBuf> {
+    fn approval(&self) -> Option<&ApprovalArg> {
         match self {
             Self::Create { approval, .. }
             | Self::ChangePassword { approval, .. }
@@ -264,7 +291,7 @@ impl UserCommand {
                 | BindingCommand::Remove { approval, .. },
             )
             | Self::ChangeMfa(ChangeMfaCommand::TokenSign(ChangeMfaArgs { approval, .. })) => {
-                &approval.approval
+                Some(approval)
             }
             Self::List
             | Self::ListDeleted
@@ -272,7 +299,7 @@ impl UserCommand {
             | Self::Issuer(IssuerCommand::List)
             | Self::Binding(BindingCommand::List)
             | Self::ChangeQuorum(_)
-            | Self::Replicate { .. } => &None,
+            | Self::Replicate { .. } => None,
         }
     }
 }
@@ -286,12 +313,14 @@ pub(crate) struct BetweenArgs {
     /// Destination cluster ID.
     #[arg(long, value_name = "DESTINATION_CLUSTER_ID")]
     pub(crate) destination_cluster_id: String,
-    /// File with a signed quorum token of the source cluster, if it needs approval.
+    /// File with a signed quorum token of the source cluster, if it needs approval. An admin repeats it for a key with named approvers.
     #[arg(long, value_name = "FILE")]
-    pub(crate) approval: Option<PathBuf>,
+    pub(crate) approval: Vec<PathBuf>,
     /// File with a signed quorum token of the destination cluster, if it needs approval.
     #[arg(long, value_name = "FILE")]
     pub(crate) destination_approval: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) request: RequestArgs,
 }
 
 /// `--username`, `--role`

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand, ValueEnum, value_parser};
 use strongroom_wire::message::QuorumService;
 
 use super::values::Password;
-use super::{ApprovalArg, UserArg};
+use super::{ApprovalArg, RequestCommand, SigningArgs, UserArg};
 use crate::filter::FilterCriterion;
 
 /// `quorum …`
@@ -15,6 +15,22 @@ pub(crate) enum QuorumCommand {
     /// Approve operations by signing a token.
     #[command(subcommand)]
     TokenSign(TokenCommand),
+    /// Read, approve and deny the operations that wait for a quorum.
+    #[command(subcommand)]
+    Request(RequestCommand),
+}
+
+impl QuorumCommand {
+    pub(super) fn approval(&self) -> Option<&ApprovalArg> {
+        match self {
+            Self::TokenSign(
+                TokenCommand::SetQuorumValue { approval, .. }
+                | TokenCommand::SetTimeout { approval, .. },
+            )
+            | Self::Request(RequestCommand::Enforce { approval, .. }) => Some(approval),
+            _ => None,
+        }
+    }
 }
 
 /// `quorum token-sign …`
@@ -32,6 +48,17 @@ pub(crate) enum TokenCommand {
         /// attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 1..)]
         filter: Vec<FilterCriterion>,
+    },
+    /// Show what a token allows, and add your signature to its file. This needs no cluster.
+    Sign {
+        /// The token's file.
+        #[arg(long, value_name = "FILE")]
+        token: PathBuf,
+        /// Your user name.
+        #[arg(long)]
+        username: String,
+        #[command(flatten)]
+        signing: SigningArgs,
     },
     /// List the valid tokens.
     List,
@@ -80,16 +107,10 @@ pub(crate) struct TimeoutArgs {
 impl TokenCommand {
     /// Whether the command runs as a logged-in user.
     pub(crate) fn needs_login(&self) -> bool {
-        !matches!(self, Self::List | Self::ListQuorumValues | Self::ListTimeouts)
-    }
-
-    pub(super) fn approval(&self) -> &Option<PathBuf> {
-        match self {
-            Self::SetQuorumValue { approval, .. } | Self::SetTimeout { approval, .. } => {
-                &approval.approval
-            }
-            _ => &None,
-        }
+        !matches!(
+            self,
+            Self::Sign { .. } | Self::List | Self::ListQuorumValues | Self::ListTimeouts
+        )
     }
 }
 
@@ -166,14 +187,18 @@ pub(crate) enum ChangeQuorumCommand {
 /// `user change-quorum token-sign …`
 #[derive(Subcommand)]
 pub(crate) enum RegisterCommand {
-    /// Register your public key: RSA, 2048 bits.
+    /// Register your key for approvals.
     Register {
-        /// PEM file of the public key.
-        #[arg(long, value_name = "FILE")]
-        public_key: PathBuf,
+        /// Your private key: a file, encrypted or not, or 'pkcs11:token=LABEL;object=LABEL?module-path=/FILE'. RSA-2048 approves
+        /// tokens and requests; P-256, P-384 and Ed25519 approve requests.
+        #[arg(long, value_name = "KEY", conflicts_with_all = ["public_key", "signed_token"])]
+        sign_with: Option<String>,
+        /// PEM file of the public key: RSA, 2048 bits.
+        #[arg(long, value_name = "FILE", required_unless_present = "sign_with")]
+        public_key: Option<PathBuf>,
         /// A registration token, signed with the key.
-        #[arg(long, value_name = "FILE")]
-        signed_token: PathBuf,
+        #[arg(long, value_name = "FILE", required_unless_present = "sign_with")]
+        signed_token: Option<PathBuf>,
     },
 }
 

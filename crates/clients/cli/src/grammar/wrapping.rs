@@ -109,17 +109,13 @@ pub(crate) struct WrapArgs {
     #[arg(long)]
     pub(crate) path: Option<PathBuf>,
     /// File with a signed quorum token for the key that wraps, if it needs approval.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "request")]
     pub(crate) wrapping_approval: Option<PathBuf>,
     /// File with a signed quorum token for the key to wrap, if it needs approval.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "request")]
     pub(crate) payload_approval: Option<PathBuf>,
-}
-
-impl WrapArgs {
-    pub(super) fn approvals(&self) -> [&Option<PathBuf>; 2] {
-        [&self.wrapping_approval, &self.payload_approval]
-    }
+    #[command(flatten)]
+    pub(crate) request: super::RequestArgs,
 }
 
 impl WrapCommand {

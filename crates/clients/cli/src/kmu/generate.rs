@@ -72,7 +72,8 @@ impl KeyMgmtUtil {
         let shared_users = self.users(options)?;
         let approvals = options.number("-m_value")?.unwrap_or(0);
         let use_quorum = u32::try_from(approvals).unwrap_or(u32::MAX);
-        let access = KeyAccess { shared_users, use_quorum, manage_quorum: 0 };
+        let access =
+            KeyAccess { approvers: Vec::new(), shared_users, use_quorum, manage_quorum: 0 };
         self.session.share_next((access != KeyAccess::default()).then_some(access));
         Ok(())
     }

@@ -229,6 +229,7 @@ impl State {
             Operation::QuorumValues(_) => {
                 let timeouts = Some(SetTokenTimeouts { generated: 900, approved: 600 });
                 Some(Outcome::QuorumValues(QuorumValuesReply {
+                    enforces_requests: false,
                     user: 2,
                     quorum: 1,
                     cluster: 1,

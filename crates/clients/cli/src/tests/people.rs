@@ -213,6 +213,7 @@ fn keys_are_shared_and_shown_with_their_users_and_quorum_values() {
         })
     );
     let access = KeyAccess {
+        approvers: Vec::new(),
         shared_users: vec!["cu2".into(), "cu3".into()],
         manage_quorum: 2,
         use_quorum: 3,

@@ -547,6 +547,9 @@ impl Drop for RoutedRequest {
 pub(crate) fn outcome(reply: Reply) -> Result<Option<Outcome>, Error> {
     match reply.status {
         0 => Ok(reply.outcome),
+        _ if reply.pending_request != 0 => {
+            Err(Error::Pending { id: reply.pending_request, message: reply.message })
+        }
         status => Err(Error::Hsm { status, message: reply.message }),
     }
 }

@@ -8,10 +8,12 @@
 //! - `login`: login, logout and re-login.
 //! - `workload`: logins by token or key, and their renewal.
 //! - `dispatch`, `pending`: sending one request, waiting for it, and failover.
+//! - `approval`: waiting for a quorum request.
 //! - `connect`: new connections, pings and probes.
 //! - `pipeline`: many requests of one thread, without waiting for each.
 //! - `audit`, `key_value`: tasks that take several requests.
 
+mod approval;
 mod audit;
 mod connect;
 mod dispatch;
@@ -36,6 +38,7 @@ use strongroom_wire::message::{
     self, ClusterPhase, HelloReply, Operation, Outcome, Personality, Request,
 };
 
+pub use self::approval::{APPROVAL_LOG_TARGET, MessageCopy};
 #[cfg(unix)]
 pub use self::pipeline::{Pipeline, PipelineReply};
 pub use self::{key_value::key_value, login::StoredPin, session::Session, workload::WorkloadUser};
@@ -96,13 +99,25 @@ pub struct CallOptions {
     pub access: Option<message::KeyAccess>,
     /// The versions of the records that allowed it.
     pub conditions: Vec<message::RecordVersion>,
+    /// Lets it file or use a quorum request.
+    pub intent: Option<message::RequestIntent>,
+    /// With `intent`: waits for the approvals, and calls this with a line that says so.
+    pub wait: Option<fn(&str)>,
 }
 
 impl CallOptions {
     pub(crate) fn into_request(self, session: u64, operation: Operation) -> Request {
-        let Self { approvals, access, conditions } = self;
+        let Self { approvals, access, conditions, intent, wait: _ } = self;
         let operation = Some(operation);
-        Request { session, operation, approvals, access, conditions, ..Request::default() }
+        Request {
+            session,
+            operation,
+            approvals,
+            access,
+            conditions,
+            intent: intent.map(Box::new),
+            ..Request::default()
+        }
     }
 }
 
@@ -126,6 +141,7 @@ pub(crate) struct ClientState {
     origin: Instant,
     /// The version of the topology that was last asked for.
     topology: AtomicU64,
+    approved_calls: AtomicU64,
     /// Lets only one thread fetch the topology.
     pub(crate) topology_lock: Mutex<()>,
     /// Identifies this process. A forked child gets a new one.
@@ -189,6 +205,7 @@ impl Client {
             targets: HsmTargets::default(),
             origin: Instant::now(),
             topology: AtomicU64::new(0),
+            approved_calls: AtomicU64::new(0),
             topology_lock: Mutex::new(()),
             program: options.program,
             client_id,
@@ -247,10 +264,10 @@ impl Client {
     /// [`Error::Hsm`] if the HSM refuses; [`Error::Connection`] if the connection fails for longer than the configured
     /// retry timeout.
     pub fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>, Error> {
-        self.call_with(session, operation, CallOptions::default())
+        self.0.request_for_program(&mut CallOptions::default().into_request(session, operation))
     }
 
-    /// As [`Client::call`], with approvals or key access.
+    /// As [`Client::call`], with approvals or key access. It ignores `approval_wait`.
     ///
     /// # Errors
     /// As [`Client::call`].
@@ -260,7 +277,10 @@ impl Client {
         operation: Operation,
         options: CallOptions,
     ) -> Result<Option<Outcome>, Error> {
-        self.0.request(&mut options.into_request(session, operation))
+        match (options.wait, &mut options.into_request(session, operation)) {
+            (Some(notify), request) => self.0.request_and_wait(request, notify),
+            (None, request) => self.0.request(request),
+        }
     }
 
     /// Closes the connections that no request is using, which frees their TLS buffers. The login stays.

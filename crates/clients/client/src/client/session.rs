@@ -34,13 +34,13 @@ impl Session<'_> {
         let Self { client, number } = self;
         let generation = client.0.logins.generation();
         let mut request = CallOptions::default().into_request(number, operation);
-        match client.0.request(&mut request) {
+        match client.0.request_for_program(&mut request) {
             // If the same login still holds, it lacks a right, and a retry would not help.
             Err(Error::Hsm { status: CKR_USER_NOT_LOGGED_IN, .. })
                 if client.logged_in().is_none() || client.0.logins.generation() != generation =>
             {
                 client.ensure_login(login)?;
-                Ok(client.0.request(&mut request)?)
+                Ok(client.0.request_for_program(&mut request)?)
             }
             result => Ok(result?),
         }

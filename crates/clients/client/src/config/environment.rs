@@ -29,6 +29,8 @@ pub struct Environment {
     pub personality: Option<String>,
     /// `STRONGROOM_ZONE`.
     pub zone: Option<String>,
+    /// `STRONGROOM_APPROVAL_WAIT`.
+    pub approval_wait: Option<String>,
     /// `STRONGROOM_CLUSTER`: which of the configuration's clusters, if it names several.
     pub cluster: Option<String>,
     /// `STRONGROOM_SLOTS`: how many local HSMs a PKCS#11 program sees.
@@ -61,6 +63,7 @@ impl Environment {
             dir: path_variable("STRONGROOM_DIR"),
             personality: text_variable("STRONGROOM_PERSONALITY"),
             zone: text_variable("STRONGROOM_ZONE"),
+            approval_wait: text_variable("STRONGROOM_APPROVAL_WAIT"),
             cluster: text_variable("STRONGROOM_CLUSTER"),
             slots: text_variable("STRONGROOM_SLOTS"),
             login_token_file: path_variable("STRONGROOM_LOGIN_TOKEN_FILE"),
@@ -94,6 +97,11 @@ impl Config {
             return Err(Error::Config(format!(
                 "personality softhsm2 is only for PKCS#11 programs: load {MODULE_NAME}, and unset STRONGROOM_PERSONALITY"
             )));
+        }
+        if let Some(text) = &environment.approval_wait {
+            config.approval_wait = parse::approval_wait(text).map_err(|why| {
+                Error::Config(format!("STRONGROOM_APPROVAL_WAIT is {text:?}; it {why}"))
+            })?;
         }
         if let Some(zone) = &environment.zone {
             config.zone.clone_from(zone);

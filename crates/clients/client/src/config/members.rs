@@ -21,6 +21,7 @@ const KNOWN: &[(&str, &[&str])] = &[
             "patience_ms",
             "answer_timeout_ms",
             "ping_timeout_ms",
+            "approval_wait",
         ],
     ),
     ("clusters", &["type", "cluster"]),

@@ -117,6 +117,8 @@ pub struct Config {
     pub zone: String,
     /// How long a request is retried after its connection failed.
     pub retry_timeout: Duration,
+    /// How long a use of a key waits for its quorum; `None` fails it at once.
+    pub approval_wait: Option<Duration>,
     /// How long an answer may take before its connection counts as failed.
     pub answer_timeout: Duration,
     /// One of several HSMs counts as dead if a ping takes longer. It must exceed the round-trip time.
@@ -312,6 +314,7 @@ impl Config {
             slots: 1,
             zone: String::new(),
             retry_timeout: RETRY_TIMEOUT_DEFAULT,
+            approval_wait: None,
             answer_timeout: ANSWER_TIMEOUT_DEFAULT,
             ping_timeout: PING_TIMEOUT_DEFAULT,
             ignored: Vec::new(),

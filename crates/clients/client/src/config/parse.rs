@@ -57,6 +57,10 @@ impl Config {
             slots: slots(&root)?,
             zone: root.get("zone").map_or(Ok(""), |zone| zone.string())?.to_owned(),
             retry_timeout: milliseconds(&root, "retry_timeout_ms", retry_timeout)?,
+            approval_wait: root.get("approval_wait").map_or(Ok(None), |node| {
+                approval_wait(node.value.as_str().unwrap_or_default())
+                    .map_err(|why| node.error(why))
+            })?,
             answer_timeout: milliseconds(&root, "answer_timeout_ms", ANSWER_TIMEOUT_DEFAULT)?,
             ping_timeout: milliseconds(&root, "ping_timeout_ms", PING_TIMEOUT_DEFAULT)?,
             ignored: ignored.into_iter().map(in_file).collect(),
@@ -270,6 +274,19 @@ fn slots(root: &JsonNode) -> Result<usize, Error> {
     count
         .filter(|count| (1..=SLOTS_MAX).contains(count))
         .ok_or_else(|| node.error(&format!("must be a number from 1 to {SLOTS_MAX}")))
+}
+
+/// Parses the value of `approval_wait`.
+pub(super) fn approval_wait(text: &str) -> Result<Option<Duration>, &'static str> {
+    match strongroom_pki::calendar::period(text) {
+        Ok(0) => Ok(None),
+        Ok(seconds) if seconds <= strongroom_wire::limits::REQUEST_SECONDS_MAX.into() => {
+            Ok(Some(Duration::from_secs(seconds)))
+        }
+        _ => Err(
+            "must be a period of up to 30 days, such as \"90s\", \"10m\" or \"1h\", or \"none\"",
+        ),
+    }
 }
 
 fn milliseconds(root: &JsonNode, key: &str, default: Duration) -> Result<Duration, Error> {

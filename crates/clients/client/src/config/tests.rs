@@ -191,6 +191,7 @@ fn the_first_place_that_has_a_configuration_counts() {
     };
 
     let mut environment = Environment {
+        approval_wait: None,
         login_key_file: None,
         login_token_file: None,
         softhsm2_conf: None,

@@ -160,6 +160,12 @@ operations! {
         delete_quorum_tokens(DeleteQuorumTokens) -> ();
         set_quorum_value(SetQuorumValue) -> ();
         set_token_timeouts(SetTokenTimeouts) -> ();
+        list_requests(ListRequests) -> RequestsReply;
+        approve_request(ApproveRequest) -> ();
+        deny_request(DenyRequest) -> ();
+        cancel_request(CancelRequest) -> ();
+        enforce_requests(EnforceRequests) -> ();
+        set_approvers(SetApprovers) -> ();
 
         // The cluster and its audit logs.
         approve_join(ApproveJoin) -> ();

@@ -87,6 +87,7 @@ replies! {
     QuorumTokensReply: QuorumTokens(reply) => reply;
     QuorumValuesReply: QuorumValues(reply) => reply;
     RecordsReply: Records(reply) => reply;
+    RequestsReply: Requests(reply) => reply;
     SaltedReply: Salted(reply) => reply;
     SecurityDomainReply: SecurityDomain(reply) => reply;
     DescribedTokens: DescribedTokens(reply) => reply;

@@ -80,6 +80,30 @@ pub fn read(paths: &[PathBuf], options: &Options, passwords: &mut Passwords) -> 
     Ok(reader.inventory)
 }
 
+/// The one private key of a file, for a caller that signs with it; `None` if `password` is missing or wrong.
+///
+/// # Errors
+/// The file can't be read, or has no private key or several.
+pub fn read_private_key(path: &Path, password: Option<&[u8]>) -> Result<Option<Key>> {
+    let (options, mut passwords) =
+        (Options { label: None, id: None, extractable: false }, Passwords::new(&[], |_| None)?);
+    password.map_or(Ok(()), |password| passwords.add(password))?;
+    let mut reader = KeyFileReader {
+        plain_keys: Some(Vec::new()),
+        ..KeyFileReader::new(&options, &mut passwords)?
+    };
+    let read = read_file(path).and_then(|file| reader.content(path, file.as_bytes()));
+    let keys = reader.plain_keys.unwrap_or_default();
+    if passwords.has_failed {
+        return Ok(None);
+    }
+    read?;
+    match <[Key; 1]>::try_from(keys) {
+        Ok([key]) => Ok(Some(key)),
+        Err(keys) => Err(format!("it must have one private key, and has {}", keys.len()).into()),
+    }
+}
+
 /// NSS's rule, so that its keys keep their ids: the SHA-1 of the modulus or the public point.
 pub(crate) fn default_id(public: &Key) -> Vec<u8> {
     Hash::Sha1.digest(&public.rsa_modulus().unwrap_or_else(|| public.to_stored().into_plain()))
@@ -138,6 +162,8 @@ fn printable(name: &str) -> &str {
 
 struct KeyFileReader<'a> {
     inventory: Inventory,
+    /// If present, private keys go here instead.
+    plain_keys: Option<Vec<Key>>,
     options: &'a Options,
     passwords: &'a mut Passwords,
     /// The current file, and the label for its unnamed objects.
@@ -155,6 +181,7 @@ impl<'a> KeyFileReader<'a> {
     fn new(options: &'a Options, passwords: &'a mut Passwords) -> Result<Self> {
         Ok(Self {
             inventory: Inventory::new()?,
+            plain_keys: None,
             options,
             passwords,
             source: String::new(),
@@ -332,6 +359,10 @@ impl<'a> KeyFileReader<'a> {
         ParsedKey { key, is_pss_only }: ParsedKey,
         name: Option<&str>,
     ) -> Result<()> {
+        if let Some(keys) = &mut self.plain_keys {
+            keys.push(key);
+            return Ok(());
+        }
         let public = key.public_key().ok_or(private_key::DAMAGED_KEY)?;
         if !self.seen.insert((default_id(&public), name.map(str::to_owned))) {
             return Ok(());

@@ -18,6 +18,7 @@ mod operation;
 mod quorum;
 mod records;
 mod replicate;
+mod requests;
 mod retries;
 mod rules;
 mod salted;
@@ -36,6 +37,7 @@ pub use operation::*;
 pub use quorum::*;
 pub use records::*;
 pub use replicate::*;
+pub use requests::*;
 pub use rules::*;
 pub use salted::*;
 pub use security_domain::*;
@@ -105,10 +107,13 @@ pub struct Request {
     /// With [`Hello`] or a login: a client id, which asks the HSM to do the [`Attach`] that would follow.
     #[prost(bytes = "vec", tag = "12")]
     pub attach_as: Vec<u8>,
+    /// Lets the operation file or use a quorum request.
+    #[prost(message, optional, boxed, tag = "13")]
+    pub intent: Option<Box<RequestIntent>>,
     /// The operation.
     #[prost(
         oneof = "Operation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 170, 210, 220, 221, 222, 223, 224, 225, 226, 227, 228, 229, 240, 250, 251, 252, 253, 254, 255, 256, 257"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 170, 210, 220, 221, 222, 223, 224, 225, 226, 227, 228, 229, 240, 250, 251, 252, 253, 254, 255, 256, 257, 258, 259, 260, 261, 262, 263"
     )]
     pub operation: Option<Operation>,
 }
@@ -416,6 +421,24 @@ pub enum Operation {
     /// Gives a user's keys away, and deletes the user.
     #[prost(message, tag = "257")]
     TransferAndDeleteUser(TransferAndDeleteUser),
+    /// Lists quorum requests.
+    #[prost(message, tag = "258")]
+    ListRequests(ListRequests),
+    /// Approves one.
+    #[prost(message, tag = "259")]
+    ApproveRequest(ApproveRequest),
+    /// Denies one.
+    #[prost(message, tag = "260")]
+    DenyRequest(DenyRequest),
+    /// Cancels one.
+    #[prost(message, tag = "261")]
+    CancelRequest(CancelRequest),
+    /// Turns quorum tokens off or on.
+    #[prost(message, tag = "262")]
+    EnforceRequests(EnforceRequests),
+    /// Names a key's approvers.
+    #[prost(message, tag = "263")]
+    SetApprovers(SetApprovers),
 }
 
 /// One reply.
@@ -436,7 +459,7 @@ pub struct Reply {
     /// The answer. Empty if there is nothing to say but the status.
     #[prost(
         oneof = "Outcome",
-        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142, 223, 226, 240, 251, 254"
+        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142, 223, 226, 240, 251, 254, 258"
     )]
     pub outcome: Option<Outcome>,
     /// If `status` is not 0: whether a retry may succeed.
@@ -460,6 +483,9 @@ pub struct Reply {
     /// The HSM has followed [`Request::attach_as`]. Up to version 0.3.0 it never does.
     #[prost(bool, tag = "10")]
     pub attached: bool,
+    /// If `status` is not 0: the quorum request that the operation waits for.
+    #[prost(uint32, tag = "11")]
+    pub pending_request: u32,
 }
 
 /// The answers that carry something.
@@ -568,6 +594,9 @@ pub enum Outcome {
     /// Answer to [`ListDeletedUsers`].
     #[prost(message, tag = "254")]
     DeletedUsers(DeletedUsersReply),
+    /// Answer to [`ListRequests`].
+    #[prost(message, tag = "258")]
+    Requests(RequestsReply),
 }
 
 /// Whether a request that was refused may be sent again.

@@ -150,7 +150,7 @@ pub struct Decrypt {
 }
 
 /// C_WrapKey.
-#[derive(PartialEq, Message)]
+#[derive(Clone, PartialEq, Message)]
 pub struct WrapKey {
     /// The wrapping key.
     #[prost(uint64, tag = "1")]

@@ -2,7 +2,7 @@
 
 use prost::{Enumeration, Message};
 
-use super::{KeyRules, Role, secret_messages};
+use super::{KeyRules, NamedApprover, Role, secret_messages};
 
 /// A token's purpose. The numbers are those in the token's own bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
@@ -60,6 +60,9 @@ pub struct KeyAccess {
     /// Approvals for a use; below 2: none.
     #[prost(uint32, tag = "3")]
     pub use_quorum: u32,
+    /// If there are any, only they approve. It needs cluster level 4: up to version 0.4.0 an HSM ignores this.
+    #[prost(message, repeated, tag = "4")]
+    pub approvers: Vec<NamedApprover>,
 }
 
 /// Shares a key with a crypto user, or unshares it. Only the key's owner may.
@@ -182,6 +185,9 @@ pub struct QuorumValuesReply {
     /// The tokens' lifetimes.
     #[prost(message, optional, tag = "650")]
     pub timeouts: Option<SetTokenTimeouts>,
+    /// Whether tokens are turned off, so that every quorum needs a request.
+    #[prost(bool, tag = "651")]
+    pub enforces_requests: bool,
 }
 
 /// The lifetimes of quorum tokens, in seconds. An admin sets them; 0 keeps a value.
@@ -209,7 +215,7 @@ pub struct SetQuorumValue {
 /// A public key with the proof that the sender holds its private half.
 #[derive(Clone, PartialEq, Message)]
 pub struct SignerKey {
-    /// RSA-2048, SubjectPublicKeyInfo, DER.
+    /// RSA-2048, SubjectPublicKeyInfo, DER. For requests alone also P-256, P-384 or Ed25519.
     #[prost(bytes = "vec", tag = "1")]
     pub public_key: Vec<u8>,
     /// The bytes of your own token of service `registration`.

@@ -59,6 +59,11 @@ impl Operation {
             | Self::UndeleteUser(_)
             | Self::TransferKey(_)
             | Self::TransferAndDeleteUser(_)
+            | Self::ApproveRequest(_)
+            | Self::DenyRequest(_)
+            | Self::CancelRequest(_)
+            | Self::EnforceRequests(_)
+            | Self::SetApprovers(_)
             | Self::SetTokenTimeouts(_) => true,
             Self::Ping(_)
             | Self::Hello(_)
@@ -107,6 +112,7 @@ impl Operation {
             | Self::SaltedDecrypt(_)
             | Self::ListDeletedKeys(_)
             | Self::ListDeletedUsers(_)
+            | Self::ListRequests(_)
             | Self::SecurityDomain(_) => false,
         }
     }

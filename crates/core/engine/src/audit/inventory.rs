@@ -125,7 +125,7 @@ fn cluster(state: &State) -> ClusterInventory {
             || state.has_login_binding(user.id),
         password_disabled: user.is_password_disabled(),
         mfa: user.has_mfa(),
-        approver: user.approver().is_some(),
+        approver: user.request_key().is_some(),
     });
     let issuers = state.issuers().map(|it| IssuerEntry {
         name: it.name.clone(),
@@ -145,6 +145,8 @@ fn cluster(state: &State) -> ClusterInventory {
         user_quorum: quorum.user,
         quorum_quorum: quorum.quorum,
         cluster_quorum: quorum.cluster,
+        has_quorum: state.has_any_quorum(),
+        enforces_requests: state.enforces_requests(),
         mtls_enforced: state.mtls_enforced(),
         key_holders: domain.map_or(0, |domain| domain.holders.len() as u32),
         key_holders_needed: domain.map_or(0, |domain| domain.threshold),
@@ -211,6 +213,7 @@ fn key(state: &State, object: &Object) -> Option<KeyEntry> {
         flags: flags.map(|row| row.cli_name.to_owned()).collect(),
         owner: name(owner).unwrap_or_default(),
         shared_with: access.shared.iter().filter_map(name).collect(),
+        approvers: access.approvers.keys().filter_map(name).collect(),
         use_quorum: state.quorum_value(Service::KeyUsage, object),
         manage_quorum: state.quorum_value(Service::KeyManagement, object),
         version: state.version(*handle),

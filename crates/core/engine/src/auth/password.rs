@@ -165,6 +165,16 @@ impl HashPermit<'_> {
         Ok(PasswordVerifier(text.into_bytes()))
     }
 
+    /// Whether a verifier is of this password.
+    pub(crate) fn matches(
+        &self,
+        password: &[u8],
+        verifier: &PasswordVerifier,
+    ) -> Result<bool, Error> {
+        Ok(self.hasher.priority.call("password", || compare(password, verifier, None))?
+            != PasswordMatch::Neither)
+    }
+
     /// Compares `password` with a user's. Without a user, or for one without a password, it does the same work.
     ///
     /// # Errors

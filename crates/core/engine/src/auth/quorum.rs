@@ -2,14 +2,16 @@
 //! approvals are needed. This turns requests and their approvals into its commands.
 
 use cryptoki_sys::*;
+use strongroom_vault::level::HAS_QUORUM_REQUESTS;
 use strongroom_vault::quorum::{self, Approval, Service, SignerChange, SignerKey};
+use strongroom_vault::requests::{QuorumScope, is_curve_key};
 use strongroom_vault::{Action, Command, Handle, KeyPermissions, Role, State, User, UserId};
 use strongroom_wire::limits;
 use strongroom_wire::message::{
     self, ChangeMfa, GenerateQuorumToken, KeyAccess, KeyInfo, KeyInfoReply, MfaChallenge, MfaProof,
-    Outcome, QuorumTokenInfo, QuorumTokenReply, QuorumTokensReply, QuorumValuesReply,
-    RegisterQuorumKey, RegisterTrustAnchor, SetMtlsEnforcement, SetQuorumValue, SetTokenTimeouts,
-    ShareKey, TrustAnchor, TrustAnchorsReply,
+    NamedApprover, Outcome, QuorumTokenInfo, QuorumTokenReply, QuorumTokensReply,
+    QuorumValuesReply, RegisterQuorumKey, RegisterTrustAnchor, SetMtlsEnforcement, SetQuorumValue,
+    SetTokenTimeouts, ShareKey, TrustAnchor, TrustAnchorsReply,
 };
 
 use crate::auth::users::user_name;
@@ -53,14 +55,25 @@ impl Connection {
 
     /// Uses up the approval that came for a use of a key, before it is used. An admin's service has handle 0.
     pub(crate) fn use_approval(&mut self, service: Service, handle: Handle) -> Result<(), Error> {
+        if self.request.requested.is_some() {
+            return self.use_request(QuorumScope { service, key: handle });
+        }
         let approval = self.approval_for(handle).ok_or_else(|| service.lacking())?;
         let command = Box::new(Command::UseKey { handle, service });
         self.step(self.actor(), Command::Approved { approval, command })?;
         Ok(())
     }
 
-    /// A command under the approval that came with the request, if one did.
-    pub(crate) fn under_approval(&mut self, command: Command) -> Command {
+    /// A command under the operation's quorum request, or under the approval that came with it, if one did.
+    pub(crate) fn under_approval(&mut self, command: Command) -> Result<Command, Error> {
+        if self.request.requested.is_some() {
+            let scopes = self.view(|state, who| Ok(state.required_quorums(who, &command)?))?;
+            return if scopes.is_empty() {
+                Ok(command)
+            } else {
+                self.under_request(&scopes, command)
+            };
+        }
         let key = match &command {
             Command::SetMeta { handle, .. }
             | Command::ShareObject { handle, .. }
@@ -68,15 +81,15 @@ impl Connection {
             Command::RotateKeys { keys } => keys.first().map_or(Handle(0), |(handle, _)| *handle),
             _ => Handle(0),
         };
-        match self.approval_for(key).or_else(|| self.approval_for(Handle(0))) {
+        Ok(match self.approval_for(key).or_else(|| self.approval_for(Handle(0))) {
             Some(approval) => Command::Approved { approval, command: Box::new(command) },
             None => command,
-        }
+        })
     }
 
     /// The request's access settings for new keys.
     pub(crate) fn new_access(&mut self) -> Result<Option<KeyPermissions>, Error> {
-        let Some(KeyAccess { shared_users, manage_quorum, use_quorum }) =
+        let Some(KeyAccess { shared_users, manage_quorum, use_quorum, approvers }) =
             self.request.access.take()
         else {
             return Ok(None);
@@ -95,7 +108,17 @@ impl Connection {
         });
         let shared = shared
             .ok_or_else(|| Error::arguments("a key can be shared only with other crypto users"))?;
-        Ok(Some(KeyPermissions { shared, manage_quorum, use_quorum, ..KeyPermissions::default() }))
+        let approvers = self.named_approvers(approvers)?;
+        // Changes to such a key need the higher value: one of them could allow a use that the other value does not guard.
+        let manage_quorum =
+            if approvers.is_empty() { manage_quorum } else { manage_quorum.max(use_quorum) };
+        Ok(Some(KeyPermissions {
+            shared,
+            manage_quorum,
+            use_quorum,
+            approvers,
+            ..KeyPermissions::default()
+        }))
     }
 
     pub(crate) fn share_key(&mut self, request: &ShareKey) -> Result<(), Error> {
@@ -191,12 +214,19 @@ impl Connection {
 
     pub(crate) fn quorum_values(&mut self) -> Result<Outcome, Error> {
         self.engine.read_barrier(self.request.header.seen)?;
-        let (values, timeouts) =
-            self.read_state(|state| (state.quorum_values(), state.token_timeouts()));
+        let (values, timeouts, enforces_requests) = self.read_state(|state| {
+            (state.quorum_values(), state.token_timeouts(), state.enforces_requests())
+        });
         let quorum::QuorumValues { user, quorum, cluster } = values;
         let quorum::TokenTimeouts { generated, approved } = timeouts;
         let timeouts = Some(SetTokenTimeouts { generated, approved });
-        Ok(Outcome::QuorumValues(QuorumValuesReply { user, quorum, cluster, timeouts }))
+        Ok(Outcome::QuorumValues(QuorumValuesReply {
+            user,
+            quorum,
+            cluster,
+            timeouts,
+            enforces_requests,
+        }))
     }
 
     pub(crate) fn set_quorum_value(&mut self, request: SetQuorumValue) -> Result<(), Error> {
@@ -219,6 +249,9 @@ impl Connection {
             Ok(user.map(|user| (user.name.clone(), user.role)))
         })?;
         let (name, role) = own.ok_or_else(Error::not_logged_in)?;
+        if is_curve_key(&key.public_key) {
+            self.require_level(HAS_QUORUM_REQUESTS)?;
+        }
         let change = SignerChange::Register { key: signer_key(key), mfa: false };
         self.change(Command::ChangeSigner { name, role, verifier: None, change })?;
         Ok(())
@@ -395,10 +428,13 @@ fn requested_service(service: i32) -> Result<Service, Error> {
 /// Who shares a key, and its quorum values.
 pub(crate) fn key_access(state: &State, handle: Handle) -> KeyAccess {
     // All fields are named, so that a new one can't be left behind unnoticed.
-    let KeyPermissions { shared, manage_quorum, use_quorum, deleted_users: _ } =
+    let KeyPermissions { shared, manage_quorum, use_quorum, approvers, deleted_users: _ } =
         state.access(handle).cloned().unwrap_or_default();
     let shared_users = shared.into_iter().filter_map(|id| user_name(state, id)).collect();
-    KeyAccess { shared_users, manage_quorum, use_quorum }
+    let approvers = approvers.into_iter().filter_map(|(id, public_key)| {
+        Some(NamedApprover { user: user_name(state, id)?, public_key })
+    });
+    KeyAccess { shared_users, manage_quorum, use_quorum, approvers: approvers.collect() }
 }
 
 pub(crate) fn signer_key(key: message::SignerKey) -> SignerKey {

@@ -154,7 +154,7 @@ impl Connection {
                     failures: user.settled_failures(now_ms),
                     mfa: user.has_mfa(),
                     password_disabled: user.is_password_disabled(),
-                    quorum: user.approver().is_some(),
+                    quorum: user.request_key().is_some(),
                     previous_password_until_ms: match (&user.previous, user.previous_epoch(now_ms))
                     {
                         (Some(previous), Some(_)) => previous.valid_until_ms,

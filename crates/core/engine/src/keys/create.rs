@@ -379,6 +379,10 @@ impl Connection {
                 });
             }
         }
+        let has_approvers = self.request.access.as_ref().is_some_and(|it| !it.approvers.is_empty());
+        if has_approvers && session.iter().any(|it| it.object.meta.class != CKO_PUBLIC_KEY) {
+            bail!("a session key can't have approvers: make a token key");
+        }
         let access = match token.is_empty() {
             true => None,
             false => self.new_access()?,

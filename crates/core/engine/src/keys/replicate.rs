@@ -17,6 +17,7 @@ use strongroom_vault::attributes::bip32::CKA_STRONGROOM_ANCESTORS;
 use strongroom_vault::level::REPLICATION_HAS_QUORUM;
 use strongroom_vault::lifecycle::LifecycleCommand;
 use strongroom_vault::quorum::{Service, TOKEN_SECONDS_MAX};
+use strongroom_vault::requests::QuorumScope;
 use strongroom_vault::rules::{KeyVersion, Rules};
 use strongroom_vault::{
     Action, AttributeFlags, Command, Handle, KeyPermissions, NewObject, Object, ObjectId,
@@ -141,7 +142,7 @@ impl Connection {
     }
 
     fn extracted(&mut self, request: &ExtractMasked) -> Result<message::Outcome, Error> {
-        let quorum = self.source_quorum(Handle(request.handle))?;
+        let quorums = self.source_quorums(Handle(request.handle))?;
         let mut body = ReplicationPayload {
             cluster_id: request.cluster_id.clone(),
             time_ms: (self.engine.clock)(),
@@ -160,7 +161,10 @@ impl Connection {
             bail!(CKR_DATA_LEN_RANGE, "the key is too long to be replicated");
         }
         // Last, so that a failure does not spend the token.
-        if let Some((service, key)) = quorum {
+        if let Some(requested) = &mut self.request.requested {
+            quorums.iter().for_each(|scope| requested.expect_quorum(*scope));
+        }
+        for QuorumScope { service, key } in quorums {
             self.require_approval(service, "source", "--approval")?;
             self.use_approval(service, key)?;
         }
@@ -171,20 +175,20 @@ impl Connection {
         }))
     }
 
-    /// The quorum that the caller needs to replicate a key, or for handle 0 a user. The destination may be an old copy
+    /// The quorums that the caller needs to replicate a key, or for handle 0 a user. The destination may be an old copy
     /// that one person controls, so its quorum values protect nothing.
-    fn source_quorum(&mut self, handle: Handle) -> Result<Option<(Service, Handle)>, Error> {
-        if self.needs_admin_quorum()? {
-            return Ok(Some((Service::User, Handle(0))));
-        }
+    fn source_quorums(&mut self, handle: Handle) -> Result<Vec<QuorumScope>, Error> {
+        let admins = self.needs_admin_quorum()?.then(|| QuorumScope::of_admins(Service::User));
         if handle == Handle(0) {
-            return Ok(None);
+            return Ok(Vec::from_iter(admins));
         }
         let service = Service::KeyManagement;
         let (_, key) = self.look_up(handle, |state, who, object| {
-            Ok(state.quorum_key(service, object).filter(|_| who.role() != Some(Role::Admin)))
+            let key = state.quorum_key(service, object);
+            Ok(key.filter(|key| who.role() != Some(Role::Admin) || state.has_named_approvers(*key)))
         })?;
-        Ok(key.map(|key| (service, key)))
+        // The key's comes first: an admin's quorum takes whichever token is left.
+        Ok(key.map(|key| QuorumScope { service, key }).into_iter().chain(admins).collect())
     }
 
     /// Whether the caller is an admin who needs the `user` quorum. Fails if the level is too low to spend its token.
@@ -201,7 +205,7 @@ impl Connection {
 
     /// Refuses a request without an approval, and names the cluster that needs one.
     fn require_approval(&self, service: Service, side: &str, option: &str) -> Result<(), Error> {
-        if !self.request.approvals.is_empty() {
+        if !self.request.approvals.is_empty() || self.request.requested.is_some() {
             return Ok(());
         }
         let Refusal { ckr, message } = service.lacking();
@@ -298,7 +302,7 @@ impl Connection {
             let user = state.user_by_name(&request.user).filter(|user| user.role == role);
             let unknown = || Error::arguments("there is no user with this name and role");
             // The destination gives its own number, and counts failures and epochs itself. No program has used a previous
-            // password there.
+            // password there. A key on a curve is registered with each cluster.
             let User {
                 name,
                 role,
@@ -307,8 +311,7 @@ impl Connection {
                 id: _,
                 failures: _,
                 open_charges: _,
-                epoch: _,
-                previous: _,
+                epoch: _, previous: _, curve_key: _,
             } = user.cloned().ok_or_else(unknown)?;
             let verifier = verifier.ok_or_else(|| {
                 Error::arguments("cannot replicate a user that has no password: it is built in, or its password is disabled")
@@ -343,9 +346,9 @@ impl Connection {
             self.read_state(|state| (state.masking_domain(), state.cluster_id().to_owned()));
         let body = self.engine.masking.unpack(&domain, &request.masked)?;
         let age_ms = (self.engine.clock)().abs_diff(body.time_ms);
-        if body.cluster_id != cluster_id
-            || age_ms > if body.rescue.is_some() { RESCUE_AGE_MS_MAX } else { AGE_MS_MAX }
-        {
+        let is_old = age_ms > if body.rescue.is_some() { RESCUE_AGE_MS_MAX } else { AGE_MS_MAX };
+        // A request for it was filed while it was new, and has an expiry of its own.
+        if body.cluster_id != cluster_id || (is_old && !self.has_filed_request()?) {
             bail!(
                 "the replicated data is for another cluster, or older than ten minutes: check the \
              clocks and replicate again"
@@ -435,6 +438,14 @@ impl Connection {
         self.check_new_kind(&meta, content.key.as_ref())?;
         let rules = codec::decode_rules(&body.rules).map_err(|_| DAMAGED)?;
         let given = body.access.unwrap_or_default();
+        let approvers = self.named_approvers(given.approvers)?;
+        if let Some(requested) = &mut self.request.requested {
+            let label = String::from_utf8_lossy(&meta.label);
+            requested.add_detail(format!(
+                "it holds the key {label:.100?} of {}, shared with {:?}",
+                body.owner, given.shared_users
+            ));
+        }
         let (owner, access) = self.view(|state, _| {
             let user = |name: &String| {
                 let user = state.user_by_name(name).filter(|user| user.role == Role::CryptoUser);
@@ -447,7 +458,7 @@ impl Connection {
             };
             let shared = given.shared_users.iter().map(user).collect::<Result<_, _>>()?;
             let (manage_quorum, use_quorum) = (given.manage_quorum, given.use_quorum);
-            Ok((user(&body.owner)?, KeyPermissions { shared, manage_quorum, use_quorum, ..KeyPermissions::default() }))
+            Ok((user(&body.owner)?, KeyPermissions { shared, manage_quorum, use_quorum, approvers, ..KeyPermissions::default() }))
         })?;
         let blob = self.engine.masking.mask(domain, id, &content)?;
         Ok((NewObject { id, owner, meta, blob }, access, rules))
@@ -465,6 +476,13 @@ impl Connection {
             quorum: body.quorum,
         });
         let verifier = PasswordVerifier(body.verifier.clone());
+        if let Some(requested) = &mut self.request.requested {
+            let kind = if role == Role::Admin { "the admin, who gets a vote," } else { "the user" };
+            requested.add_detail(format!(
+                "it creates {kind} {} with the password and RSA key that it has there",
+                body.name
+            ));
+        }
         self.change(Command::InsertUser { name: body.name.clone(), role, verifier, signer })?;
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use prost::Message;
 use strongroom_vault::lifecycle::LifecycleCommand;
-use strongroom_vault::{Action, CompleteObject, ObjectId, ObjectSet, Refusal, codec};
+use strongroom_vault::{Action, CompleteObject, ObjectId, ObjectSet, Refusal, State, codec};
 
 use super::replicate::ReplicationPayload;
 use crate::MaskedObjectChecker;
@@ -15,6 +15,9 @@ use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::Error;
 use crate::masking::mask::{self, opaque};
+
+/// The keys of a parcel that a quorum request names.
+const DESCRIBED_KEYS_MAX: usize = 100;
 
 /// The content of such a parcel.
 #[derive(PartialEq, Message)]
@@ -76,6 +79,27 @@ impl Connection {
         self.may(&Action::ManageUsers)?;
         let set = codec::decode_object_set(&body.set)
             .map_err(|_| Error::Damaged("the rescued keys are malformed"))?;
+        let owner_name = |state: &State, id| state.owner_name(id).unwrap_or_default().to_owned();
+        if self.request.requested.is_some() {
+            let keys = set.objects.iter().map(|CompleteObject { object, .. }| object);
+            let details = self.read_state(|state| {
+                Vec::from_iter(keys.take(DESCRIBED_KEYS_MAX).map(|it| {
+                    format!(
+                        "it brings back the key {:.100?} of {}",
+                        String::from_utf8_lossy(&it.meta.label),
+                        owner_name(state, it.owner)
+                    )
+                }))
+            });
+            let summary = format!(
+                "it has {} keys and {} records from a backup",
+                set.objects.len(),
+                set.records.len()
+            );
+            for detail in [summary].into_iter().chain(details) {
+                self.request.requested.iter_mut().for_each(|it| it.add_detail(detail.clone()));
+            }
+        }
         let mut blobs = Vec::new();
         for (CompleteObject { object, .. }, content) in set.objects.iter().zip(body.contents) {
             let content = mask::decode(content)?;

@@ -9,6 +9,7 @@ use strongroom_crypto::{Key, KeyKind, MechanismKind, SecretBytes};
 use strongroom_vault::attributes::{self, CreationMethod};
 use strongroom_vault::guard::{self, AttackGuard};
 use strongroom_vault::quorum::Service;
+use strongroom_vault::requests::QuorumScope;
 use strongroom_vault::{Action, AttributeFlags, Handle, ObjectMetadata};
 use strongroom_wire::message::{Data, EncryptedReply, Outcome, UnwrapKey, WrapKey};
 
@@ -45,7 +46,23 @@ impl Connection {
         result
     }
 
+    /// Both keys may have a quorum. One request must cover them, and the wrapping key's is asked for first.
+    fn expect_target_quorum(&mut self, request: &WrapKey) -> Result<(), Error> {
+        let (wrapping, target) =
+            (self.object(Handle(request.wrapping_handle))?, self.object(Handle(request.handle))?);
+        self.may(&Action::Wrap { wrapping: wrapping.record(), target: target.record() })?;
+        let service = Service::KeyManagement;
+        let key = self.read_state(|state| state.quorum_key(service, target.record()));
+        if let (Some(key), Some(requested)) = (key, &mut self.request.requested) {
+            requested.expect_quorum(QuorumScope { service, key });
+        }
+        Ok(())
+    }
+
     fn wrap_unrecorded(&mut self, request: &WrapKey) -> Result<Outcome, Error> {
+        if self.request.requested.is_some() {
+            self.expect_target_quorum(request)?;
+        }
         let (mechanism, wrapping_content) =
             self.key_for(WRAP, request.wrapping_handle, request.mechanism.as_ref())?;
         let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;

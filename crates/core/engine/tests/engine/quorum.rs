@@ -67,6 +67,7 @@ fn share(handle: u64, share: bool) -> Operation {
 fn key(alice: &mut Client, quorum: u32) -> u64 {
     if quorum > 0 {
         alice.access = Some(KeyAccess {
+            approvers: Vec::new(),
             shared_users: vec!["bob".to_owned()],
             manage_quorum: quorum,
             use_quorum: quorum,

@@ -253,8 +253,12 @@ fn owner_needs_management_quorum_of_key() {
     let (hers, his) = (Signer::new(), Signer::new());
     hers.register(&mut here);
     his.register(&mut source.bob());
-    here.access =
-        Some(KeyAccess { shared_users: vec!["bob".to_owned()], manage_quorum: 2, use_quorum: 2 });
+    here.access = Some(KeyAccess {
+        approvers: Vec::new(),
+        shared_users: vec!["bob".to_owned()],
+        manage_quorum: 2,
+        use_quorum: 2,
+    });
     let handle = here.object(aes(&[]));
     let refused = extracted(&mut here, &mut there, key(handle)).unwrap_err();
     assert_eq!(refused.status, CKR_KEY_FUNCTION_NOT_PERMITTED);

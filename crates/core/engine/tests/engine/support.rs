@@ -340,6 +340,7 @@ impl Client {
     /// Sends a request under a sequence of its own.
     pub(crate) fn send(&mut self, sequence: u64, operation: Operation) -> Reply {
         let reply = self.connection.handle(Request {
+            intent: None,
             conditions: Vec::new(),
             pace: self.pace.into(),
             destroyed: Vec::new(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use strongroom_pki::calendar;
 use strongroom_vault::clock::ClusterTime;
-use strongroom_vault::level::KEEPS_DELETED_KEYS;
+use strongroom_vault::level::{HAS_QUORUM_REQUESTS, KEEPS_DELETED_KEYS};
 use strongroom_vault::{Phase, Role, State};
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
 
@@ -61,6 +61,7 @@ pub(crate) fn problems(
         time_ahead(state, now),
         held_destructions(state, now),
         no_deletion_policy(state).filter(|_| hsm.is_supervised()),
+        quorum_tokens(state),
     ];
     found.into_iter().flatten().collect()
 }
@@ -152,6 +153,12 @@ fn no_deletion_policy(state: &State) -> Option<Problem> {
     let message = "a deleted key is destroyed at once: have an admin run `cloudhsm-cli cluster deletion-policy set --keep 7d`, or choose `--keep none`";
     (can_keep && state.keep_deleted_seconds().is_none())
         .then(|| Problem::new(ProblemKind::NoDeletionPolicy, message))
+}
+
+fn quorum_tokens(state: &State) -> Option<Problem> {
+    let message = "a quorum is set, and tokens can still meet it, whose approvers don't see what they approve: have the admins run `cloudhsm-cli quorum request enforce`";
+    (state.level() >= HAS_QUORUM_REQUESTS && state.has_any_quorum() && !state.enforces_requests())
+        .then(|| Problem::new(ProblemKind::QuorumTokens, message))
 }
 
 /// The first few names, and how many follow; `None` if there is none.

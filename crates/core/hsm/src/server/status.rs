@@ -155,6 +155,7 @@ fn describe_state(state: &State, reply: &mut StatusReply) {
     reply.objects = state.object_count() as u64;
     reply.deleted_keys = state.deleted_key_count() as u64;
     reply.displaced_keys = state.displaced_key_count();
+    reply.waiting_requests = state.waiting_requests(state.time_ms()).count() as u64;
     reply.users = state.users().count() as u64;
     reply.generation = state.generation();
     reply.secrets_epoch = state.secrets_epoch();

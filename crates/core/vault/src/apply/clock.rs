@@ -66,6 +66,8 @@ impl State {
         self.update_schedules(Self::restart_waiting_period);
         self.update_rotations(|at_ms, every_ms| postponed(now_ms, at_ms, every_ms));
         self.restart_retention_periods();
+        // One of them may have spent or denied a request.
+        self.remove_requests(|_| true);
     }
 
     pub(super) fn restart_waiting_period(&self, record: &mut UserRecord) {
@@ -81,8 +83,9 @@ impl State {
     fn set_time_back(&mut self, now_ms: u64) {
         self.set_previous_passwords_back(now_ms);
         self.progress.time_ms = now_ms;
-        // Every token would be younger than it is, and an expired one valid again.
+        // Every token and request would be younger than it is, and an expired one valid again.
         self.remove_tokens(|_| true);
+        self.remove_requests(|_| true);
         let ahead = self.logins().filter(|login| login.seen_ms > now_ms);
         for login in ahead.cloned().collect::<Vec<_>>() {
             // Its age is unknown, so a login with a maximum age must be renewed.

@@ -169,6 +169,7 @@ fn fixed_user(id: UserId, name: &str, role: Role) -> User {
         failures: 0,
         epoch: 1,
         signer: None,
+        curve_key: None,
         open_charges: Vec::new(),
         previous: None,
     }

@@ -17,7 +17,9 @@ impl State {
     pub(super) fn keep_user(&mut self, id: UserId) {
         let needs_user = |it: &CompleteObject| {
             it.access.highest_quorum() > 1
-                && (it.access.shared.contains(&id) || it.access.deleted_users.contains(&id))
+                && (it.access.shared.contains(&id)
+                    || it.access.deleted_users.contains(&id)
+                    || it.access.approvers.contains_key(&id))
         };
         // The policy may have been shortened since a key was deleted whose quorum needs this user.
         let needing = self.deleted.iter().filter(|key| key.set.objects.iter().any(needs_user));
@@ -26,7 +28,7 @@ impl State {
             .fold(self.new_retention().length_ms, u64::max);
         let retention = RetentionPeriod::new(self.now(), length_ms);
         let is_kept = retention.length_ms > 0 || self.deleted.owned_by(id).next().is_some();
-        let Some(User { name, role, epoch, signer, .. }) =
+        let Some(User { name, role, epoch, signer, curve_key, .. }) =
             self.user(id).filter(|_| is_kept).cloned()
         else {
             return;
@@ -37,7 +39,11 @@ impl State {
         bindings.extend(
             Some(own.count()).filter(|more| *more > 0).map(|more| format!("and {more} more")),
         );
-        let signer = signer.map(|it| key_fingerprint(&it.public_key)).unwrap_or_default();
+        let signer = signer
+            .map(|it| it.public_key)
+            .or(curve_key)
+            .map(|it| key_fingerprint(&it))
+            .unwrap_or_default();
         // A user with deleted keys is never displaced: they could not come back without it.
         let keyless =
             || self.deleted_users().filter(|it| self.deleted.owned_by(it.id).next().is_none());

@@ -135,8 +135,13 @@ impl State {
     /// A key must not come back without the users that its quorum needs, while those can come back too.
     fn check_approvers(&self, access: KeyPermissions) -> Result<(), Refusal> {
         let access = self.with_present_users(access);
-        match access.deleted_users.first().and_then(|user| self.owner_name(*user)) {
-            Some(name) if access.highest_quorum() > access.associated() => {
+        let mut deleted = access.approvers.keys().filter(|id| self.user(**id).is_none());
+        let name = match access.has_named_approvers() {
+            true => deleted.find_map(|user| self.owner_name(*user)),
+            false => access.deleted_users.first().and_then(|user| self.owner_name(*user)),
+        };
+        match name {
+            Some(name) if access.highest_quorum() > self.present_voters(&access) => {
                 Err(prohibited(format!(
                     "the key's quorum needs {name}, who is deleted too: run `user undelete` first"
                 )))

@@ -3,6 +3,7 @@
 //! A command checks everything first and changes only then, so that a refusal leaves no trace but
 //! the entry's number, its time, and the remembered reply.
 
+mod approvers;
 mod audit;
 mod clock;
 mod cluster;
@@ -20,10 +21,12 @@ mod policies;
 mod put_back;
 mod quorum;
 mod replicate;
+mod requests;
 mod rules;
 mod secrets;
 mod security_domain;
 mod shares;
+mod signers;
 mod transfer;
 mod trust;
 mod user_records;
@@ -33,6 +36,7 @@ use cryptoki_sys::CKR_GENERAL_ERROR;
 
 pub use self::ownership::OwnerId;
 use crate::codec::{self, RecordKey};
+use crate::guard::{AttackGuard, is_enforced};
 use crate::level::{KEEPS_DELETED_KEYS, NEW_REFUSAL_TEXTS, RECHECKS_OWNER};
 use crate::lifecycle::KeyEvents;
 use crate::refusal::bad;
@@ -95,27 +99,37 @@ impl State {
         result
     }
 
-    /// Runs a command under the approval that it came with. The token is used up if it succeeds.
+    /// Runs a command under the approval or the request that it came with. That is used up if it succeeds.
     fn run(&mut self, who: Principal, command: Command) -> Reply {
-        let (approval, command) = match command {
-            Command::Approved { approval, command } => (Some(approval), *command),
-            command => (None, command),
+        let (tokens, request, command) = match command {
+            Command::Requested { id, arguments_hash, command } => {
+                self.check_request(&who, (id, &arguments_hash), &command)?;
+                (
+                    Vec::new(),
+                    Some(id).filter(|_| is_enforced(AttackGuard::RequestSingleUse)),
+                    *command,
+                )
+            }
+            Command::Approved { approval, command } => {
+                (self.check_tokens(&who, &command, Some(&approval))?, None, *command)
+            }
+            command => (self.check_tokens(&who, &command, None)?, None, command),
         };
-        let token = self.check_quorum(&who, &command, approval.as_ref())?;
         let needs_backup = command.needs_backup();
         let outcome = self.execute(who, command)?;
         if needs_backup {
             self.note_change();
         }
-        if let Some(token) = token {
-            self.remove_token(token);
+        tokens.into_iter().for_each(|token| self.remove_token(token));
+        if let Some(id) = request {
+            self.remove_requests(|request| request.id == id);
         }
         Ok(outcome)
     }
 
     fn execute(&mut self, who: Principal, command: Command) -> Reply {
         match command {
-            Command::Approved { .. } => {
+            Command::Approved { .. } | Command::Requested { .. } => {
                 Err(bad("a command cannot carry more than one quorum approval"))
             }
             Command::UseKey { handle, service } => self.use_key(&who, handle, service),
@@ -159,6 +173,7 @@ impl State {
                 self.run_schedule(&who, record, successor)
             }
             Command::Lifecycle(command) => self.execute_lifecycle(&who, *command),
+            Command::Request(command) => self.execute_request_command(&who, *command),
             Command::Tick { running_ms } => self.tick(&who, running_ms),
             Command::ConfirmClock => self.confirm_clock(&who),
             Command::AcceptLoss => self.accept_loss(&who),
@@ -309,6 +324,7 @@ impl State {
             self.remove_user_record(record);
         }
         self.remove_bindings(|binding| binding.user == id.0);
+        self.remove_requests(|request| request.requester == id);
         self.users.remove(id);
         self.changes.delete(RecordKey::User(id));
     }
@@ -353,6 +369,9 @@ impl State {
         self.remove_rules(handle);
         self.remove_ledger(handle);
         self.remove_tokens(|token| token.service.is_of_key() && token.key == handle);
+        self.remove_requests(|request| {
+            request.terms.scopes.iter().any(|scope| scope.key == handle)
+        });
         Some(object)
     }
 

@@ -1,46 +1,76 @@
-//! Quorum: the approvals that each command needs, tokens, and the keys that approve.
+//! Quorum: the approvals that each command needs, and tokens.
 
 use std::collections::BTreeSet;
 
-use super::users::{auditor_has_no_key, check_verifier};
 use super::{Reply, bad};
+use crate::ancestry::Ancestor;
 use crate::codec::{self, RecordKey};
-use crate::level::{AUDIT_POLICY_HAS_QUORUM, KEEPS_DELETED_KEYS, REPLICATION_HAS_QUORUM};
-use crate::limits::{QUORUM_MAX, QUORUM_TOKENS_MAX};
-use crate::quorum::{
-    self, Approval, Service, SignerChange, SignerKey, TOKEN_SECONDS_MAX, Token, is_signed,
-    is_signer_key,
+use crate::level::{
+    AUDIT_POLICY_HAS_QUORUM, HAS_QUORUM_REQUESTS, KEEPS_DELETED_KEYS, REPLICATION_HAS_QUORUM,
 };
+use crate::limits::{QUORUM_MAX, QUORUM_TOKENS_MAX};
+use crate::quorum::{self, Approval, Service, TOKEN_SECONDS_MAX, Token, is_signed};
 use crate::refusal::{failed, prohibited};
+use crate::requests::{QuorumScope, RequestCommand};
 use crate::state::QuorumRecord;
 use crate::trust::TrustChange;
-use crate::{
-    Action, Command, Handle, LoginId, Outcome, PasswordVerifier, Principal, Refusal, Role, State,
-    User,
-};
+use crate::{Action, Command, Handle, Object, Outcome, Principal, Refusal, Role, State};
 
 impl State {
-    /// The token that a command uses up, if it came with an approval or needs one.
+    /// The quorums that a command of `who` needs.
     ///
     /// # Errors
-    /// If the approval is missing or invalid. The command itself refuses an actor without permission.
-    pub(super) fn check_quorum(
+    /// For the commonest reasons to refuse it anyway, so that nobody approves it in vain.
+    pub fn required_quorums(
+        &self,
+        who: &Principal,
+        command: &Command,
+    ) -> Result<BTreeSet<QuorumScope>, Refusal> {
+        self.check_before_request(who, command)?;
+        let own = self
+            .service_of(who, command)
+            .filter(|(service, key)| self.needs_quorum(*service, *key));
+        let transferred =
+            self.transfer_quorums(who, command)?.map(|(keys, _)| keys).unwrap_or_default();
+        let transferred = transferred.into_iter().map(|key| (Service::KeyManagement, key));
+        Ok(own
+            .into_iter()
+            .chain(transferred)
+            .map(|(service, key)| QuorumScope { service, key })
+            .collect())
+    }
+
+    /// The tokens that a command uses up, if it came with approvals or needs some.
+    ///
+    /// # Errors
+    /// If an approval is missing or invalid. The command itself refuses an actor without permission.
+    pub(super) fn check_tokens(
         &self,
         who: &Principal,
         command: &Command,
         approval: Option<&Approval>,
-    ) -> Result<Option<u32>, Refusal> {
-        let Some((service, key)) = self.service_of(who, command) else {
-            return match approval {
-                None => Ok(None),
-                Some(_) => Err(bad("this operation needs no quorum: run it without an approval")),
-            };
+    ) -> Result<Vec<u32>, Refusal> {
+        let mut tokens = match (self.service_of(who, command), approval) {
+            (None, Some(_)) => {
+                return Err(bad("this operation needs no quorum: run it without an approval"));
+            }
+            (Some((service, _)), Some(_)) if needs_request(command) => {
+                return Err(service.failed("a token can't approve this, because it names no operation: use --request REASON"));
+            }
+            (Some((service, key)), Some(approval)) => {
+                vec![self.check_approval(who, service, key, approval)?]
+            }
+            (Some((service, key)), None) if self.needs_quorum(service, key) => {
+                return Err(service.lacking());
+            }
+            (_, None) => Vec::new(),
         };
-        match approval {
-            None if self.needs_quorum(service, key) => Err(service.lacking()),
-            None => Ok(None),
-            Some(approval) => self.check_approval(who, service, key, approval).map(Some),
+        if let Some((keys, to)) = self.transfer_quorums(who, command)? {
+            for key in keys {
+                tokens.push(self.check_key_approval(who, key, to)?);
+            }
         }
+        Ok(tokens)
     }
 
     /// The quorum service and key of a command by `who`; `None` if it needs no quorum.
@@ -84,7 +114,11 @@ impl State {
             Command::SetAuditPolicy { .. } if self.level() >= AUDIT_POLICY_HAS_QUORUM => {
                 Service::Cluster
             }
-            // An admin marks a key as trusted without the approval of the key's users.
+            // A trusted key loses its other uses.
+            Command::SetMeta { handle, .. } if admin && self.has_named_approvers(*handle) => {
+                return Some((Service::KeyManagement, *handle));
+            }
+            // An admin marks any other key as trusted without the approval of the key's users.
             Command::ShareObject { handle, .. }
             | Command::SetMeta { handle, .. }
             | Command::SetRules { handle, .. }
@@ -95,6 +129,20 @@ impl State {
             Command::RotateKeys { keys } if !admin => {
                 return self.management_of(who, keys.first()?.0);
             }
+            Command::DestroyObject { handle } => {
+                return self.for_owner(who, *handle, |object| self.deletion_quorum(object));
+            }
+            Command::Request(command) => match **command {
+                RequestCommand::SetEnforcement(_) => Service::Quorum,
+                RequestCommand::SetApprovers { key, .. } => {
+                    return self.for_owner(who, key, |_| self.higher_quorum(key));
+                }
+                RequestCommand::File(_)
+                | RequestCommand::Approve { .. }
+                | RequestCommand::Deny(_)
+                | RequestCommand::Cancel(_)
+                | RequestCommand::Expire(_) => return None,
+            },
             Command::Lifecycle(command) => return self.lifecycle_service(who, command),
             Command::UseKey { handle, service } => return Some((*service, *handle)),
             // The cases that the guards above leave over.
@@ -133,7 +181,6 @@ impl State {
             | Command::ConfirmCharge { .. }
             | Command::CloseLogins { .. }
             | Command::CreateObjects { .. }
-            | Command::DestroyObject { .. }
             | Command::AddMember { .. }
             | Command::RequestJoin { .. }
             | Command::ApproveJoin { .. }
@@ -151,12 +198,24 @@ impl State {
             | Command::Recovered { .. }
             | Command::CommitAuditHead { .. }
             | Command::Approved { .. }
+            | Command::Requested { .. }
             | Command::GenerateToken { .. }
             | Command::DeleteTokens { .. }
             | Command::CreateShared { .. }
             | Command::LeaseUses { .. } => return None,
         };
         admin.then_some((service, Handle(0)))
+    }
+
+    /// One of a key's quorums, if `who` owns the key.
+    fn for_owner(
+        &self,
+        who: &Principal,
+        key: Handle,
+        quorum: impl FnOnce(&Object) -> Option<QuorumScope>,
+    ) -> Option<(Service, Handle)> {
+        let object = self.object(key).filter(|object| self.owns(who, object).is_ok())?;
+        quorum(object).map(|scope| (scope.service, scope.key))
     }
 
     /// The service for a change of a key by its owner; `None` if it is not by them.
@@ -179,6 +238,8 @@ impl State {
         key: Handle,
         approval: &Approval,
     ) -> Result<u32, Refusal> {
+        self.check_tokens_allowed(service)?;
+        let scope = QuorumScope { service, key };
         let token = self
             .token_of(&approval.approval_data)
             // The token is spent, deleted, foreign or invalid.
@@ -194,13 +255,13 @@ impl State {
         }
         let mut approvers = BTreeSet::new();
         for (name, signature) in &approval.signatures {
-            let user = self.user_by_name(name).filter(|user| self.may_approve(service, key, user));
+            let user = self.user_by_name(name).filter(|user| self.may_approve(scope, user));
             let user = user.ok_or_else(|| {
                 service.failed(format!("'{name:.32}' is not an approver for this operation"))
             })?;
-            let good = user.approver().is_some_and(|public_key| {
-                is_signed(public_key, &approval.approval_data, signature)
-            });
+            let good = self
+                .voting_keys(scope, user)
+                .any(|public_key| is_signed(public_key, &approval.approval_data, signature));
             if !good {
                 return Err(service.failed(format!("the signature of {name} is invalid")));
             }
@@ -216,19 +277,18 @@ impl State {
     }
 
     /// The token whose approval data this is.
-    fn token_of(&self, approval_data: &[u8]) -> Option<&Token> {
+    pub(super) fn token_of(&self, approval_data: &[u8]) -> Option<&Token> {
         let token = self.quorum.tokens.get(&quorum::named_by(approval_data)?.0)?;
         (self.approval_data(token)? == approval_data).then_some(token)
     }
 
-    fn may_approve(&self, service: Service, key: Handle, user: &User) -> bool {
-        match service {
-            Service::User | Service::Quorum | Service::Cluster => user.role == Role::Admin,
-            Service::KeyUsage | Service::KeyManagement => {
-                self.object(key).is_some_and(|object| self.is_user_of(user.id, object))
-            }
-            Service::Registration | Service::Login => false,
+    fn check_tokens_allowed(&self, service: Service) -> Result<(), Refusal> {
+        if self.enforces_requests() && service != Service::Registration {
+            return Err(service.failed(
+                "this cluster takes no quorum tokens: run the command with --request REASON",
+            ));
         }
+        Ok(())
     }
 
     /// Spends the token of a key use or a replication, and changes nothing else.
@@ -239,9 +299,18 @@ impl State {
             return Ok(Outcome::Done);
         }
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
-        self.authorise(who, &Action::See(object))?;
+        // The engine has checked the use itself, which may be of a shared wallet key below this one.
+        if self.level() < HAS_QUORUM_REQUESTS
+            || !self.objects.has_descendants(Ancestor { handle, was_guarded: true })
+        {
+            self.authorise(who, &Action::See(object))?;
+        }
         match (service, who.role()) {
             (Service::KeyUsage | Service::KeyManagement, Some(Role::CryptoUser)) => {
+                Ok(Outcome::Done)
+            }
+            // An admin replicates a key.
+            (Service::KeyManagement, Some(Role::Admin)) if self.has_named_approvers(handle) => {
                 Ok(Outcome::Done)
             }
             _ => Err(bad("this operation does not take a quorum token")),
@@ -275,6 +344,7 @@ impl State {
             }
             _ => return Err(prohibited("your role cannot generate tokens for this service")),
         }
+        self.check_tokens_allowed(service)?;
         if service.is_of_key() != (key != Handle(0)) {
             return Err(bad(
                 "only key-usage and key-management tokens take a key, and they need one",
@@ -331,7 +401,7 @@ impl State {
         }
     }
 
-    fn put_quorum(&mut self, record: QuorumRecord) {
+    pub(super) fn put_quorum(&mut self, record: QuorumRecord) {
         self.changes.put(RecordKey::Quorum, codec::encode_quorum(&record));
         self.quorum.record = Some(record);
     }
@@ -342,6 +412,16 @@ impl State {
         service: Service,
         value: u32,
     ) -> Reply {
+        self.put_quorum(self.plan_quorum_value(who, service, value)?);
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn plan_quorum_value(
+        &self,
+        who: &Principal,
+        service: Service,
+        value: u32,
+    ) -> Result<QuorumRecord, Refusal> {
         self.authorise(who, &Action::ManageUsers)?;
         if !(1..=QUORUM_MAX).contains(&value) {
             return Err(bad(format!("the quorum value must be 1 (no quorum) to 8, not {value}")));
@@ -359,8 +439,8 @@ impl State {
             Service::Cluster => record.values.cluster = value,
             _ => return Err(bad("the service must be user, quorum or cluster")),
         }
-        self.put_quorum(record);
-        Ok(Outcome::Done)
+        self.check_enforceable(&record, None)?;
+        Ok(record)
     }
 
     pub(super) fn set_token_timeouts(
@@ -379,96 +459,12 @@ impl State {
         self.put_quorum(record);
         Ok(Outcome::Done)
     }
+}
 
-    pub(super) fn change_signer(
-        &mut self,
-        who: &Principal,
-        (name, role): (&str, Role),
-        verifier: Option<PasswordVerifier>,
-        change: SignerChange,
-    ) -> Reply {
-        self.require_cloudhsm()?;
-        let Principal::User { login, user: asks, .. } = *who else {
-            return Err(Refusal::not_logged_in());
-        };
-        let user = self.named(name, role)?.clone();
-        self.authorise(who, &Action::ChangePassword(&user))?;
-        verifier.as_ref().map_or(Ok(()), check_verifier)?;
-        let own = user.id == asks;
-        let old = user.signer.clone();
-        let (signer, used) = match change {
-            SignerChange::Register { .. } if role == Role::Auditor => {
-                return Err(auditor_has_no_key());
-            }
-            SignerChange::Register { mfa: true, .. } if self.has_login_binding(user.id) => {
-                return Err(prohibited(
-                    "the user logs in by token or key, which MFA cannot protect: remove its bindings first",
-                ));
-            }
-            SignerChange::Register { key, mfa } => {
-                if !mfa && !own {
-                    return Err(prohibited("you cannot register a quorum key for another user"));
-                }
-                let used = self.check_possession(login, &key)?;
-                let had_mfa = user.has_mfa();
-                if had_mfa && !mfa && old.is_some_and(|old| old.public_key != key.public_key) {
-                    return Err(bad(
-                        "your MFA key is also your quorum key: change the MFA key instead",
-                    ));
-                }
-                let public_key = key.public_key;
-                let mfa = mfa || had_mfa;
-                (Some(crate::Signer { public_key, mfa, quorum: true }), Some(used))
-            }
-            // "Removing MFA … drops the quorum registration."
-            SignerChange::Drop { mfa: true } => (None, None),
-            SignerChange::Drop { mfa: false } => {
-                (old.filter(|old| old.mfa).map(|old| crate::Signer { quorum: false, ..old }), None)
-            }
-        };
-        if let Some(token) = used {
-            self.remove_token(token);
-        }
-        let factor_changed = user.has_mfa() != signer.as_ref().is_some_and(|signer| signer.mfa);
-        if let Some(verifier) = verifier {
-            self.set_password(user.id, verifier, None);
-        } else if factor_changed {
-            self.end_logins(user.id, own.then_some(login));
-        }
-        if let Some(user) = self.user(user.id).cloned() {
-            self.put_user(User { signer, ..user });
-        }
-        Ok(Outcome::Done)
-    }
-
-    /// The same for the second factor of a user whom `who` makes.
-    pub(super) fn check_factor(&self, who: &Principal, key: &SignerKey) -> Result<u32, Refusal> {
-        self.require_cloudhsm()?;
-        let Principal::User { login, .. } = *who else { return Err(Refusal::not_logged_in()) };
-        self.check_possession(login, key)
-    }
-
-    /// Whether a key may be registered in this login. Returns the token that its proof uses up.
-    fn check_possession(&self, login: LoginId, key: &SignerKey) -> Result<u32, Refusal> {
-        if !is_signer_key(&key.public_key) {
-            return Err(bad("the quorum or MFA key must be a 2,048-bit RSA key"));
-        }
-        let token = self
-            .token_of(&key.approval_data)
-            .filter(|token| {
-                token.service == Service::Registration
-                    && token.login == login
-                    && !self.is_expired(token)
-            })
-            .ok_or_else(|| {
-                bad("the token has expired or is from another login: generate a new one")
-            })?;
-        if !is_signed(&key.public_key, &key.approval_data, &key.signature) {
-            return Err(Refusal::new(
-                cryptoki_sys::CKR_SIGNATURE_INVALID,
-                "the token's signature does not match this public key",
-            ));
-        }
-        Ok(token.id)
+/// Whether a command is too far from what the signers of a key's token expect it to be spent on.
+fn needs_request(command: &Command) -> bool {
+    match command {
+        Command::Request(command) => matches!(**command, RequestCommand::SetApprovers { .. }),
+        command => matches!(command, Command::DestroyObject { .. }),
     }
 }

@@ -118,7 +118,8 @@ impl State {
         if !is_crypto_user(owner) || !shared {
             return Err(bad("cannot replicate the key: its owner and users must be crypto users"));
         }
-        if access.highest_quorum() > QUORUM_MAX.min(access.associated()) {
+        self.check_named_approvers(access, meta)?;
+        if access.highest_quorum() > QUORUM_MAX.min(access.voters()) {
             return Err(bad("Invalid quorum value provided."));
         }
         // Each cluster's admins decide which keys are trusted.

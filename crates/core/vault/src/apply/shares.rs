@@ -20,6 +20,10 @@ impl State {
         access: &KeyPermissions,
     ) -> Reply {
         self.require_cloudhsm()?;
+        self.check_registered_keys(access.approvers.iter())?;
+        for object in objects.iter().filter(|object| has_owner_alone(&object.meta)) {
+            self.check_named_approvers(access, &object.meta)?;
+        }
         self.check_access(who, access)?;
         let has_quorum = |key| self.access(key).is_some_and(|access| access.highest_quorum() > 1);
         if objects.iter().flat_map(|object| ancestors(&object.meta)).any(|it| has_quorum(it.handle))
@@ -50,7 +54,7 @@ impl State {
         if !access.shared.iter().all(other_crypto_user) {
             return Err(bad("a key can be shared only with other crypto users"));
         }
-        if access.highest_quorum() > QUORUM_MAX.min(access.associated()) {
+        if access.highest_quorum() > QUORUM_MAX.min(access.voters()) {
             return Err(bad("Invalid quorum value provided."));
         }
         Ok(())
@@ -92,7 +96,7 @@ impl State {
             if !access.shared.remove(&id) {
                 return Err(bad(format!("key {handle:#x} is not shared with {name}")));
             }
-            if access.highest_quorum() > access.associated() {
+            if access.highest_quorum() > access.voters() {
                 return Err(bad(
                     "cannot unshare the key: fewer users than its quorum would be left",
                 ));
@@ -119,23 +123,21 @@ impl State {
 
     /// Refuses to delete a user whom a quorum needs.
     pub(super) fn check_not_needed(&self, user: &User) -> Result<(), Refusal> {
-        let values = self.quorum_values();
-        let highest = values.user.max(values.quorum).max(values.cluster) as usize;
+        let highest = self.quorum_values().highest() as usize;
         if user.role == Role::Admin && highest > 1 && self.users.admins() <= highest {
             return Err(prohibited(
                 "the admin is needed for a quorum: create another admin or lower the quorum value first",
             ));
         }
-        let needed = |handle: Handle| {
-            self.access(handle)
-                .is_some_and(|access| access.highest_quorum() >= access.associated().max(2))
-        };
+        let needed =
+            |handle: Handle| self.access(handle).is_some_and(KeyPermissions::needs_every_share);
         if self.shared_with(user.id).any(needed) {
             return Err(prohibited(
                 "cannot delete the user: it is needed for the quorum of a key shared with it",
             ));
         }
-        Ok(())
+        self.check_enforceable_without(user)?;
+        self.check_not_named_approver(user)
     }
 
     /// Ends a removed user's shares. They are noted if the user is kept.

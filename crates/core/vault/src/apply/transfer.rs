@@ -6,21 +6,52 @@ use super::deletion::refuse_duplicate;
 use super::{Reply, bad};
 use crate::ancestry::ancestors;
 use crate::guard::{AttackGuard, is_enforced};
-use crate::lifecycle::NewOwner;
+use crate::lifecycle::{LifecycleCommand, NewOwner};
 use crate::quorum::{self, Service};
 use crate::refusal::prohibited;
 use crate::rules::is_key;
-use crate::{Action, Handle, Object, Outcome, Principal, Refusal, Role, State, UserId};
+use crate::{
+    Action, Command, Handle, KeyPermissions, Object, Outcome, Principal, Refusal, Role, State,
+    UserId,
+};
 
 /// A transfer that has passed all checks.
 struct CheckedTransfer {
     keys: BTreeSet<Handle>,
     parties: [UserId; 2],
-    tokens: Vec<u32>,
+    /// The keys whose `key-management` quorums must approve.
+    quorums: BTreeSet<Handle>,
 }
 
 impl State {
+    /// For a transfer: the keys whose `key-management` quorums it needs, and its receiver.
+    pub(super) fn transfer_quorums<'a>(
+        &self,
+        who: &Principal,
+        command: &'a Command,
+    ) -> Result<Option<(BTreeSet<Handle>, &'a NewOwner)>, Refusal> {
+        let Command::Lifecycle(command) = command else { return Ok(None) };
+        let (transfer, to) = match &**command {
+            LifecycleCommand::Transfer { keys, to } => (self.plan_transfer(who, keys, to)?, to),
+            LifecycleCommand::TransferAndDeleteUser { name, role, to } => {
+                (self.plan_user_transfer(who, (name, *role), to)?, to)
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some((transfer.quorums, to)).filter(|_| is_enforced(AttackGuard::TransferQuorum)))
+    }
+
     pub(super) fn transfer(&mut self, who: &Principal, handles: &[Handle], to: &NewOwner) -> Reply {
+        self.carry_out(self.plan_transfer(who, handles, to)?);
+        Ok(Outcome::Done)
+    }
+
+    fn plan_transfer(
+        &self,
+        who: &Principal,
+        handles: &[Handle],
+        to: &NewOwner,
+    ) -> Result<CheckedTransfer, Refusal> {
         let named = handles.iter().map(|it| self.object(*it).ok_or_else(Refusal::no_such_object));
         let named = named.collect::<Result<Vec<_>, _>>()?;
         for object in &named {
@@ -37,28 +68,40 @@ impl State {
         };
         let keys = self.keys_moving_with(handles);
         self.check_no_part_deleted(&keys, from)?;
-        let transfer = self.check_transfer(who, keys, from, to)?;
-        self.carry_out(transfer);
-        Ok(Outcome::Done)
+        self.check_transfer(keys, from, to)
     }
 
     pub(super) fn transfer_and_delete_user(
         &mut self,
         who: &Principal,
-        (name, role): (&str, Role),
+        user: (&str, Role),
         to: &NewOwner,
     ) -> Reply {
-        let id = self.check_user_deletion(who, name, role)?;
-        self.check_logged_out(id, name)?;
-        let owned = self.objects.iter().filter(|object| object.owner == id);
-        let transfer = self.check_transfer(who, owned.map(|it| it.handle).collect(), id, to)?;
+        let transfer = self.plan_user_transfer(who, user, to)?;
+        let [id, _] = transfer.parties;
         self.carry_out(transfer);
         self.finish_user_deletion(id);
         Ok(Outcome::Done)
     }
 
+    fn plan_user_transfer(
+        &self,
+        who: &Principal,
+        (name, role): (&str, Role),
+        to: &NewOwner,
+    ) -> Result<CheckedTransfer, Refusal> {
+        let id = self.check_user_deletion(who, name, role)?;
+        self.check_logged_out(id, name)?;
+        let owned = self.objects.iter().filter(|object| object.owner == id);
+        self.check_transfer(owned.map(|it| it.handle).collect(), id, to)
+    }
+
     /// The former owner could otherwise undelete a version or a descendant of the key alone.
-    fn check_no_part_deleted(&self, keys: &BTreeSet<Handle>, owner: UserId) -> Result<(), Refusal> {
+    pub(super) fn check_no_part_deleted(
+        &self,
+        keys: &BTreeSet<Handle>,
+        owner: UserId,
+    ) -> Result<(), Refusal> {
         let firsts = BTreeSet::from_iter(keys.iter().map(|key| self.first_version(*key)));
         let mut deleted = self.deleted.owned_by(owner).filter_map(|id| self.deleted.object(id));
         match deleted.find(|it| {
@@ -75,7 +118,6 @@ impl State {
 
     fn check_transfer(
         &self,
-        who: &Principal,
         keys: BTreeSet<Handle>,
         from: UserId,
         to: &NewOwner,
@@ -102,7 +144,7 @@ impl State {
         let mut quorums = BTreeSet::new();
         for object in keys.iter().filter_map(|handle| self.object(*handle)) {
             let access = self.access(object.handle).filter(|it| it.shared.contains(&receiver.id));
-            if access.is_some_and(|it| it.highest_quorum() >= it.associated()) {
+            if access.is_some_and(KeyPermissions::needs_every_share) {
                 return Err(bad(format!(
                     "{} is an approver of key {:#018x} already, so too few would be left for its quorum: share it \
                      with one more user first",
@@ -113,10 +155,7 @@ impl State {
         }
         let quorums =
             BTreeSet::from_iter(quorums.into_iter().map(|key| self.approving_version(key)));
-        let tokens = quorums.into_iter().filter(|_| is_enforced(AttackGuard::TransferQuorum));
-        let tokens =
-            tokens.map(|key| self.check_key_approval(who, key, to)).collect::<Result<_, _>>()?;
-        Ok(CheckedTransfer { keys, parties: [from, receiver.id], tokens })
+        Ok(CheckedTransfer { keys, parties: [from, receiver.id], quorums })
     }
 
     /// The version whose approvers decide for all. An older one may still have approvers who were removed since.
@@ -128,7 +167,7 @@ impl State {
         self.other_versions(key).chain([key]).max_by_key(weight).unwrap_or(key)
     }
 
-    fn check_key_approval(
+    pub(super) fn check_key_approval(
         &self,
         who: &Principal,
         key: Handle,
@@ -140,18 +179,19 @@ impl State {
         let approval =
             to.approvals.iter().find(|it| is_for_key(&it.approval_data)).ok_or_else(|| {
                 service.failed(format!(
-                    "pass a signed `key-management` token of key {:#018x} with --approval",
+                    "add --request REASON, or pass a signed `key-management` token of key {:#018x} with --approval",
                     key.0
                 ))
             })?;
         self.check_approval(who, service, key, approval)
     }
 
-    fn carry_out(&mut self, CheckedTransfer { keys, parties, tokens }: CheckedTransfer) {
+    fn carry_out(&mut self, CheckedTransfer { keys, parties, .. }: CheckedTransfer) {
         let owner = parties[1];
-        // The former owner's tokens must not outlast its rights.
-        self.remove_tokens(|token| {
-            tokens.contains(&token.id) || (token.user == parties[0] && keys.contains(&token.key))
+        // The former owner's tokens and requests must not outlast its rights.
+        self.remove_tokens(|token| token.user == parties[0] && keys.contains(&token.key));
+        self.remove_requests(|it| {
+            it.requester == parties[0] && it.terms.scopes.iter().any(|it| keys.contains(&it.key))
         });
         for handle in keys {
             let Some(object) = self.object(handle).cloned() else { continue };

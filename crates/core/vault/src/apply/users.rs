@@ -33,9 +33,7 @@ impl State {
                 return Err(bad("the role must be admin, crypto-user or auditor"));
             }
         }
-        if self.user_by_name(&name).is_some() {
-            return Err(bad(format!("a user named {name} already exists")));
-        }
+        self.check_name_is_free(&name)?;
         self.check_room_for_user()?;
         let proven = factor.as_ref().map(|key| self.check_factor(who, key)).transpose()?;
         let signer = factor.map(|SignerKey { public_key, .. }| Signer {
@@ -48,6 +46,11 @@ impl State {
             self.remove_token(token);
         }
         Ok(created)
+    }
+
+    pub(super) fn check_name_is_free(&self, name: &str) -> Result<(), Refusal> {
+        self.user_by_name(name)
+            .map_or(Ok(()), |_| Err(bad(format!("a user named {name} already exists"))))
     }
 
     pub(super) fn check_room_for_user(&self) -> Result<(), Refusal> {

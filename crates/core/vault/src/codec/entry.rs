@@ -5,7 +5,7 @@
 //! every HSM. Memory is bounded by the entry's own length.
 
 use super::{
-    Error, audit, cluster, cluster_messages, messages, meta, open_format, quorum, rules,
+    Error, audit, cluster, cluster_messages, messages, meta, open_format, quorum, requests, rules,
     seal_format, security_domain, user_records,
 };
 use crate::limits::{ENTRY_BYTES_MAX, LOGIN_FAILURES_MAX};
@@ -259,6 +259,10 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             To::RunSchedule(user_records::RunSchedule { record: record.0, successor })
         }
         Command::Lifecycle(command) => To::Lifecycle(super::lifecycle::command_to(command)),
+        Command::Request(command) => To::Request(requests::command_to(command)),
+        Command::Requested { id, arguments_hash, command } => {
+            To::Requested(requests::requested_to(*id, arguments_hash, command))
+        }
         Command::Tick { running_ms } => To::Tick(*running_ms),
         Command::ConfirmClock => To::ConfirmClock(messages::EmptyReply {}),
         Command::AcceptLoss => To::AcceptLoss(messages::EmptyReply {}),
@@ -489,6 +493,8 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
             successor: run.successor.map(new_object_from).transpose()?,
         },
         From::Lifecycle(command) => super::lifecycle::command_from(command)?.into(),
+        From::Request(command) => requests::command_from(command)?.into(),
+        From::Requested(requested) => requests::requested_from(requested)?,
         From::Tick(running_ms) => Command::Tick { running_ms },
         From::ConfirmClock(_) => Command::ConfirmClock,
         From::AcceptLoss(_) => Command::AcceptLoss,
@@ -566,6 +572,7 @@ pub(super) fn user_to(user: &User) -> messages::User {
         open_charges: user.open_charges.iter().map(charge_to).collect(),
         epoch: user.epoch,
         signer: user.signer.as_ref().map(quorum::signer_to),
+        curve_key: user.curve_key.clone(),
         previous: user.previous.as_deref().map(previous_to).map(Box::new),
     }
 }
@@ -587,6 +594,7 @@ pub(super) fn user_from(message: messages::User) -> Result<User, Error> {
         open_charges: message.open_charges.iter().map(charge_from).collect(),
         epoch: message.epoch,
         signer: message.signer.map(quorum::signer_from),
+        curve_key: message.curve_key,
         previous: message
             .previous
             .map(|previous| previous_from(*previous).map(Box::new))

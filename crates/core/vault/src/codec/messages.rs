@@ -24,7 +24,7 @@ pub(super) struct Entry {
     pub(super) login: u64,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222, 223, 224, 225, 226, 230, 231, 232"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222, 223, 224, 225, 226, 230, 231, 232, 233, 234"
     )]
     pub(super) command: Option<Command>,
 }
@@ -164,6 +164,10 @@ pub(super) enum Command {
     ResetGatewayUser(ResetGatewayUser),
     #[prost(message, tag = "232")]
     Lifecycle(super::lifecycle::LifecycleMessage),
+    #[prost(message, tag = "233")]
+    Request(super::requests::RequestCommandMessage),
+    #[prost(message, tag = "234")]
+    Requested(super::requests::RequestedCommand),
     #[prost(message, tag = "210")]
     RotatePassword(RotatePassword),
     #[prost(message, tag = "211")]
@@ -402,7 +406,7 @@ pub(super) struct OwnerSigned {
 /// An entry's result.
 #[derive(PartialEq, Message)]
 pub(super) struct Reply {
-    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5, 6, 7, 50, 51, 110")]
+    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5, 6, 7, 50, 51, 52, 110")]
     pub(super) answer: Option<ReplyKind>,
 }
 
@@ -426,6 +430,8 @@ pub(super) enum ReplyKind {
     TokenGenerated(Vec<u8>),
     #[prost(uint32, tag = "51")]
     TrustAnchorRegistered(u32),
+    #[prost(uint32, tag = "52")]
+    RequestFiled(u32),
     #[prost(message, tag = "110")]
     Leased(super::rules::LeasedUses),
 }
@@ -467,6 +473,8 @@ pub(super) struct User {
     pub(super) previous: Option<Box<PreviousPassword>>,
     #[prost(message, repeated, tag = "9")]
     pub(super) open_charges: Vec<LoginCharge>,
+    #[prost(bytes = "vec", optional, tag = "10")]
+    pub(super) curve_key: Option<Vec<u8>>,
 }
 
 #[derive(PartialEq, Message)]

@@ -39,6 +39,7 @@
 //! | 151 | id, 8 bytes | a binding of a subject or a key to a user |
 //! | 160 | handle, 8 bytes | a deleted key, or a deleted record with its keys |
 //! | 161 | user, 4 bytes | a deleted user |
+//! | 162 | request, 4 bytes | a quorum request |
 
 mod audit;
 mod cluster;
@@ -50,6 +51,7 @@ mod meta;
 mod quorum;
 mod records;
 mod reply;
+mod requests;
 mod rules;
 mod security_domain;
 #[cfg(test)]
@@ -75,6 +77,7 @@ pub(crate) use records::{
     encode_cluster, encode_issuer, encode_login, encode_object, encode_progress, encode_user,
     load_record,
 };
+pub(crate) use requests::encode_request;
 pub(crate) use rules::encode_ledger;
 pub(crate) use security_domain::encode_security_domain;
 pub(crate) use user_records::encode_user_record;

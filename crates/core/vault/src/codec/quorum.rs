@@ -10,7 +10,7 @@ use crate::quorum::{
     Approval, QuorumValues, Service, SignerChange, SignerKey, Token, TokenTimeouts,
 };
 use crate::state::{MtlsRecord, QuorumRecord};
-use crate::{Command, Handle, KeyPermissions, LoginId, Role, Signer, UserId};
+use crate::{Command, Handle, KeyPermissions, LoginId, NamedApprovers, Role, Signer, UserId};
 
 /// A command under an approval. The command is an entry's, so that it has one encoding.
 #[derive(PartialEq, Message)]
@@ -107,6 +107,8 @@ pub(super) struct AccessMessage {
     pub(super) use_quorum: u32,
     #[prost(uint32, repeated, tag = "4")]
     pub(super) deleted_users: Vec<u32>,
+    #[prost(btree_map = "uint32, bytes", tag = "5")]
+    pub(super) approvers: BTreeMap<u32, Vec<u8>>,
 }
 
 #[derive(PartialEq, Message)]
@@ -138,6 +140,10 @@ struct QuorumMessage {
     /// Absent if none was ever set.
     #[prost(message, optional, tag = "650")]
     timeouts: Option<TokenTimeoutsMessage>,
+    #[prost(uint32, tag = "651")]
+    last_request: u32,
+    #[prost(bool, tag = "652")]
+    enforces_requests: bool,
 }
 
 #[derive(PartialEq, Message)]
@@ -205,7 +211,7 @@ pub(super) fn generate_to(service: Service, key: Handle, nonce: [u8; 16]) -> Quo
     QuorumServiceValue { nonce: nonce.to_vec(), ..service_to(service, key.0) }
 }
 
-fn service_from(service: u32) -> Result<Service, Error> {
+pub(super) fn service_from(service: u32) -> Result<Service, Error> {
     Service::of(service).ok_or(Error::Invalid("service"))
 }
 
@@ -294,6 +300,7 @@ pub(super) fn access_to(access: &KeyPermissions) -> AccessMessage {
         manage_quorum: access.manage_quorum,
         use_quorum: access.use_quorum,
         deleted_users: access.deleted_users.iter().map(|user| user.0).collect(),
+        approvers: approvers_to(&access.approvers),
     }
 }
 
@@ -303,7 +310,16 @@ pub(super) fn access_from(message: AccessMessage) -> KeyPermissions {
         manage_quorum: message.manage_quorum,
         use_quorum: message.use_quorum,
         deleted_users: message.deleted_users.into_iter().map(UserId).collect(),
+        approvers: approvers_from(message.approvers),
     }
+}
+
+pub(super) fn approvers_to(approvers: &NamedApprovers) -> BTreeMap<u32, Vec<u8>> {
+    approvers.iter().map(|(user, key)| (user.0, key.clone())).collect()
+}
+
+pub(super) fn approvers_from(approvers: BTreeMap<u32, Vec<u8>>) -> NamedApprovers {
+    approvers.into_iter().map(|(user, key)| (UserId(user), key)).collect()
 }
 
 pub(super) fn signer_to(signer: &Signer) -> SignerMessage {
@@ -325,17 +341,33 @@ pub(super) fn access_record_from(value: &[u8]) -> Result<KeyPermissions, Error> 
 }
 
 pub(crate) fn encode_quorum(record: &QuorumRecord) -> Vec<u8> {
-    let QuorumRecord { values, timeouts, next_token } = *record;
+    let QuorumRecord { values, timeouts, next_token, last_request, enforces_requests } = *record;
     let QuorumValues { user, quorum, cluster } = values;
     let TokenTimeouts { generated, approved } = timeouts;
     let timeouts = (timeouts != TokenTimeouts::default())
         .then_some(TokenTimeoutsMessage { generated: Some(generated), approved: Some(approved) });
-    seal_format(&QuorumMessage { user, quorum, cluster, next_token, timeouts })
+    seal_format(&QuorumMessage {
+        user,
+        quorum,
+        cluster,
+        next_token,
+        timeouts,
+        last_request,
+        enforces_requests,
+    })
 }
 
 pub(super) fn quorum_from(value: &[u8]) -> Result<QuorumRecord, Error> {
     let message: QuorumMessage = open_format(value, RECORD_BYTES_MAX)?;
-    let QuorumMessage { user, quorum, cluster, next_token, timeouts } = message;
+    let QuorumMessage {
+        user,
+        quorum,
+        cluster,
+        next_token,
+        timeouts,
+        last_request,
+        enforces_requests,
+    } = message;
     let TokenTimeoutsMessage { generated, approved } = timeouts.unwrap_or_default();
     let usual = TokenTimeouts::default();
     Ok(QuorumRecord {
@@ -345,6 +377,8 @@ pub(super) fn quorum_from(value: &[u8]) -> Result<QuorumRecord, Error> {
             approved: approved.unwrap_or(usual.approved),
         },
         next_token,
+        last_request,
+        enforces_requests,
     })
 }
 

@@ -48,6 +48,7 @@ pub(crate) enum RecordKey {
     Binding(u64),
     DeletedKey(Handle),
     DeletedUser(UserId),
+    Request(u32),
 }
 
 impl RecordKey {
@@ -79,6 +80,7 @@ impl RecordKey {
             | Self::Sealed(..)
             | Self::AuditHead(_)
             | Self::AuditPolicy
+            | Self::Request(_)
             | Self::Token(_) => false,
         })
     }
@@ -115,6 +117,7 @@ impl RecordKey {
             Self::Binding(id) => with_id(151, &id.to_be_bytes()),
             Self::DeletedKey(id) => with_id(160, &id.0.to_be_bytes()),
             Self::DeletedUser(id) => with_id(161, &id.0.to_be_bytes()),
+            Self::Request(id) => with_id(162, &id.to_be_bytes()),
             Self::UserRecord(id) => with_id(140, &id.0.to_be_bytes()),
         }
     }
@@ -168,6 +171,7 @@ fn parse_key(key: &[u8]) -> Result<RecordKey, Error> {
         151 => RecordKey::Binding(eight(id)?),
         160 => RecordKey::DeletedKey(Handle(eight(id)?)),
         161 => RecordKey::DeletedUser(UserId(four(id)?)),
+        162 => RecordKey::Request(four(id)?),
         _ => return Err(invalid),
     })
 }
@@ -338,6 +342,9 @@ pub(crate) fn load_record(state: &mut State, key: &[u8], value: &[u8]) -> Result
         RecordKey::AuditPolicy => state.audit.policy = Some(audit_policy_from(value)?),
         RecordKey::Quorum => state.quorum.record = Some(quorum::quorum_from(value)?),
         RecordKey::Token(id) => _ = state.quorum.tokens.insert(id, quorum::token_from(id, value)?),
+        RecordKey::Request(id) => {
+            _ = state.quorum.requests.insert(id, super::requests::request_from(id, value)?)
+        }
         RecordKey::Mtls => state.mtls = Some(quorum::mtls_from(value)?),
         RecordKey::Access(handle) => state.accesses.put(handle, quorum::access_record_from(value)?),
         RecordKey::Rules(handle) => state.rule_table.put(handle, rules::decode_rules(value)?),

@@ -28,6 +28,7 @@ pub fn encode_result(result: &Result<Outcome, Refusal>) -> Vec<u8> {
         Ok(Outcome::TrustAnchorRegistered(reference)) => {
             ReplyKind::TrustAnchorRegistered(*reference)
         }
+        Ok(Outcome::RequestFiled(id)) => ReplyKind::RequestFiled(*id),
         Ok(Outcome::Leased { uses, until_ms }) => {
             ReplyKind::Leased(rules::LeasedUses { uses: *uses, until_ms: *until_ms })
         }
@@ -58,6 +59,7 @@ pub fn decode_result(bytes: &[u8]) -> Result<Result<Outcome, Refusal>, Error> {
         ReplyKind::LoginOpened(login) => Outcome::LoginOpened(LoginId(login)),
         ReplyKind::UserCreated(user) => Outcome::UserCreated(UserId(user)),
         ReplyKind::MemberAdded(node) => Outcome::MemberAdded(NodeId(node)),
+        ReplyKind::RequestFiled(id) => Outcome::RequestFiled(id),
         ReplyKind::TokenGenerated(data) => Outcome::TokenGenerated(data),
         ReplyKind::TrustAnchorRegistered(reference) => Outcome::TrustAnchorRegistered(reference),
         ReplyKind::Leased(rules::LeasedUses { uses, until_ms }) => {

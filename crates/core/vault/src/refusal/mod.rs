@@ -31,6 +31,14 @@ impl Refusal {
         Self::new(CKR_OBJECT_HANDLE_INVALID, "no object has this handle, or it is not yours to see")
     }
 
+    /// No quorum request of this number that the caller may see.
+    pub fn no_such_request(id: u32) -> Self {
+        let message = format!(
+            "you have no request {id}: it has run, expired or been cancelled, or you are neither its requester nor an approver"
+        );
+        Self::new(CKR_FUNCTION_FAILED, message)
+    }
+
     /// The request needs a login.
     #[must_use]
     pub fn not_logged_in() -> Self {

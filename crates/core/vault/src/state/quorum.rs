@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use crate::quorum::{self, QuorumValues, Service, Token, TokenTimeouts};
+use crate::requests::QuorumRequest;
 use crate::rules::Rules;
 use crate::{Handle, KeyPermissions, UserId};
 
@@ -13,12 +14,15 @@ pub(crate) struct QuorumRecord {
     pub(crate) values: QuorumValues,
     pub(crate) timeouts: TokenTimeouts,
     pub(crate) next_token: u32,
+    /// The number of the newest request; 0 before the first.
+    pub(crate) last_request: u32,
+    pub(crate) enforces_requests: bool,
 }
 
 impl Default for QuorumRecord {
     fn default() -> Self {
         let (values, timeouts) = (QuorumValues::default(), TokenTimeouts::default());
-        Self { values, timeouts, next_token: 1 }
+        Self { values, timeouts, next_token: 1, last_request: 0, enforces_requests: false }
     }
 }
 
@@ -42,6 +46,7 @@ impl Default for MtlsRecord {
 pub(crate) struct QuorumState {
     pub(crate) record: Option<QuorumRecord>,
     pub(crate) tokens: BTreeMap<u32, Token>,
+    pub(crate) requests: BTreeMap<u32, QuorumRequest>,
 }
 
 /// Access to the keys that are not their owner's alone.
@@ -49,6 +54,8 @@ pub(crate) struct QuorumState {
 pub(crate) struct PermissionTable {
     by_handle: BTreeMap<Handle, KeyPermissions>,
     shared_with: BTreeMap<UserId, BTreeSet<Handle>>,
+    /// How many of the keys have a quorum.
+    quorum_keys: usize,
 }
 
 impl PermissionTable {
@@ -58,6 +65,10 @@ impl PermissionTable {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Handle, &KeyPermissions)> {
         self.by_handle.iter().map(|(&handle, access)| (handle, access))
+    }
+
+    pub(crate) fn has_quorum_keys(&self) -> bool {
+        self.quorum_keys > 0
     }
 
     /// The keys that are shared with a user.
@@ -70,11 +81,13 @@ impl PermissionTable {
         for user in &access.shared {
             self.shared_with.entry(*user).or_default().insert(handle);
         }
+        self.quorum_keys += usize::from(access.highest_quorum() > 1);
         self.by_handle.insert(handle, access);
     }
 
     pub(crate) fn remove(&mut self, handle: Handle) -> bool {
         let Some(old) = self.by_handle.remove(&handle) else { return false };
+        self.quorum_keys -= usize::from(old.highest_quorum() > 1);
         for user in &old.shared {
             if let Some(handles) = self.shared_with.get_mut(user) {
                 handles.remove(&handle);

@@ -63,6 +63,11 @@ impl State {
         let next_token = self.quorum.record.map_or(0, |record| record.next_token);
         let held = tokens.all(|token| token.id < next_token && self.login(token.login).is_some());
         check(held, "quorum tokens")?;
+        let last_request = self.quorum.record.map_or(0, |record| record.last_request);
+        check(
+            self.quorum_requests().all(|it| it.id <= last_request && known(it.requester)),
+            "quorum requests",
+        )?;
         let mut accesses = self.accesses.iter();
         let of_object = accesses.all(|(handle, access)| {
             self.object(handle).is_some() && access.shared.iter().all(|user| known(*user))
@@ -145,6 +150,10 @@ impl State {
             .chain(issuers)
             .chain(bindings)
             .chain(self.deleted_records())
+            .chain(
+                self.quorum_requests()
+                    .map(|it| (RecordKey::Request(it.id), codec::encode_request(it))),
+            )
             .map(|(key, value)| (key.to_bytes(), value))
     }
 

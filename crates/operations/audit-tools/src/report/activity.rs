@@ -125,6 +125,16 @@ fn changes(summary: &LogSummary) -> ReportSection {
         );
         about.extend((!change.new_owner.is_empty()).then(|| format!("to {}", change.new_owner)));
         about.extend(change.keep_deleted_seconds.map(|seconds| format!("keep {seconds} s")));
+        about.extend(
+            change
+                .request
+                .iter()
+                .map(|it| format!("request {} {}", it.id, it.action).trim_end().to_owned()),
+        );
+        about.extend(
+            (!change.new_approvers.is_empty())
+                .then(|| format!("approvers {}", change.new_approvers.join(" "))),
+        );
         if let Some(workload) = &change.workload {
             let parts = [
                 ("issuer ", &workload.issuer_name),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use strongroom_audit::inventory::{KeyEntry, UserEntry};
+use strongroom_audit::inventory::{ClusterInventory, KeyEntry, UserEntry};
 use strongroom_audit::json::time;
 use strongroom_vault::Role;
 
@@ -36,6 +36,16 @@ pub(crate) fn sections(summary: &LogSummary, inventory: &Inventory) -> Vec<Repor
     sections
 }
 
+fn approval_setting(cluster: &ClusterInventory) -> &'static str {
+    let has_quorum = cluster.has_quorum
+        || cluster.user_quorum.max(cluster.quorum_quorum).max(cluster.cluster_quorum) > 1;
+    match (cluster.enforces_requests, has_quorum) {
+        (true, _) => "quorum requests are enforced",
+        (false, true) => "a quorum is set, and tokens are accepted: see `quorum request enforce`",
+        (false, false) => "quorum requests are not enforced",
+    }
+}
+
 fn duties(summary: &LogSummary, Inventory { at, cluster, .. }: &Inventory) -> ReportSection {
     let row = |control: &str, in_place: bool, setting: String| json!({ "control": control, "in_place": in_place, "setting": setting, "record": at });
     // An admin who can lower the quorum, or make more admins, is not bound by it.
@@ -57,6 +67,11 @@ fn duties(summary: &LogSummary, Inventory { at, cluster, .. }: &Inventory) -> Re
             "No single admin can change the cluster's policies",
             weakest.min(cluster.cluster_quorum) > 1,
             quorums,
+        ),
+        row(
+            "Approvers see the operation that they approve",
+            cluster.enforces_requests,
+            approval_setting(cluster).to_owned(),
         ),
         row(
             "Admins need a second factor",
@@ -218,7 +233,8 @@ fn keys(inventory: &Inventory) -> ReportSection {
         let quorums = quorums
             .iter()
             .filter(|(count, _)| *count > 1)
-            .map(|(count, what)| format!("{count} to {what}"));
+            .map(|(count, what)| format!("{count} to {what}"))
+            .chain((!key.approvers.is_empty()).then(|| format!("by {}", key.approvers.join(" "))));
         json!({
             "key": reference(key.handle),
             "label": key.label,

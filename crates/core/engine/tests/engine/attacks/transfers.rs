@@ -26,8 +26,12 @@ fn key_with_quorum() -> (Hsm, u64) {
     let hsm = Hsm::raised();
     hsm.admin().done(create_user("mallory", Role::CryptoUser));
     let mut alice = hsm.alice();
-    alice.access =
-        Some(KeyAccess { shared_users: vec!["bob".to_owned()], manage_quorum: 2, use_quorum: 1 });
+    alice.access = Some(KeyAccess {
+        approvers: Vec::new(),
+        shared_users: vec!["bob".to_owned()],
+        manage_quorum: 2,
+        use_quorum: 1,
+    });
     let key = alice.object(aes(&[]));
     alice.done(logout());
     (hsm, key)

@@ -198,6 +198,7 @@ fn each_use_of_a_descendant_needs_the_seeds_quorum() {
         hers.register(&mut alice);
         his.register(&mut hsm.bob());
         alice.access = Some(KeyAccess {
+            approvers: Vec::new(),
             shared_users: vec!["bob".to_owned()],
             manage_quorum: 2,
             use_quorum: 2,
@@ -230,7 +231,12 @@ pub(super) fn from_seed(handle: u64, path: &[u32], private: &[(u64, &[u8])]) -> 
 }
 
 fn quorum_with_bob() -> KeyAccess {
-    KeyAccess { shared_users: vec!["bob".to_owned()], manage_quorum: 2, use_quorum: 2 }
+    KeyAccess {
+        approvers: Vec::new(),
+        shared_users: vec!["bob".to_owned()],
+        manage_quorum: 2,
+        use_quorum: 2,
+    }
 }
 
 #[test]

@@ -17,6 +17,7 @@ public final class Hsm {
     private final long number;
     private final boolean looksAtKeys;
     private final boolean takesKeysOut;
+    private final boolean waitsForApprovals;
     private final boolean hasWorkloadCredential;
     final SessionKeys sessionKeys = new SessionKeys(this);
 
@@ -27,6 +28,7 @@ public final class Hsm {
         this.number = number;
         looksAtKeys = Native.looksAtKeys(number);
         takesKeysOut = Native.takesKeysOut(number);
+        waitsForApprovals = Native.waitsForApprovals(number);
         hasWorkloadCredential = Native.hasWorkloadCredential(number);
     }
 
@@ -43,6 +45,11 @@ public final class Hsm {
     /** Whether programs get the values of extractable keys. */
     boolean takesKeysOut() {
         return takesKeysOut;
+    }
+
+    /** Whether {@code approval_wait} is set. */
+    boolean waitsForApprovals() {
+        return waitsForApprovals;
     }
 
     /** Ends the login and all connections; session keys go. */

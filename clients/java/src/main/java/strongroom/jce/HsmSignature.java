@@ -31,6 +31,11 @@ final class HsmSignature extends SignatureSpi {
         }
     }
 
+    /** The longest certificate, CRL or CSR that a quorum request carries. */
+    private static final int SHOWN_BYTES_MAX = 64 * 1024;
+
+    private static final int DER_SEQUENCE = 0x30;
+
     private final Hsm hsm;
     private final Family family;
     /** The hash that the algorithm's name fixes, or null. */
@@ -41,6 +46,10 @@ final class HsmSignature extends SignatureSpi {
     private HsmKey key;
     private PublicKey foreignKey;
     private MessageDigest digest;
+
+    /** Whether {@link #message} has all that was hashed. The HSM then gets that, so that approvers can read it. */
+    private boolean keepsMessage;
+
     private final ByteArrayOutputStream message = new ByteArrayOutputStream();
 
     HsmSignature(Hsm hsm, Family family, Hash hash) {
@@ -81,6 +90,7 @@ final class HsmSignature extends SignatureSpi {
         Hash hash = hash();
         digest = hash == null ? null : hash.begin();
         message.reset();
+        keepsMessage = hsm.waitsForApprovals();
     }
 
     /** The hash that is computed here, or null. */
@@ -94,6 +104,9 @@ final class HsmSignature extends SignatureSpi {
             message.write(b);
         } else {
             digest.update(b);
+            if (keepsMessage) {
+                keep(new byte[] {b}, 0, 1);
+            }
         }
     }
 
@@ -103,6 +116,17 @@ final class HsmSignature extends SignatureSpi {
             message.write(bytes, from, length);
         } else {
             digest.update(bytes, from, length);
+            if (keepsMessage && length > 0) {
+                keep(bytes, from, length);
+            }
+        }
+    }
+
+    private void keep(byte[] bytes, int from, int length) {
+        boolean isSequence = message.size() > 0 || bytes[from] == DER_SEQUENCE;
+        keepsMessage = isSequence && length <= SHOWN_BYTES_MAX - message.size();
+        if (keepsMessage) {
+            message.write(bytes, from, length);
         }
     }
 
@@ -110,7 +134,9 @@ final class HsmSignature extends SignatureSpi {
     protected byte[] engineSign() throws SignatureException {
         Mechanism how = mechanism();
         try {
-            byte[] signature = hsm.sign(key, how, payload(), digest != null);
+            byte[] signature = keepsMessage && message.size() > 0
+                    ? hsm.sign(key, how, message.toByteArray(), false)
+                    : hsm.sign(key, how, payload(), digest != null);
             return family == Family.ECDSA ? Der.ecdsa(signature) : signature;
         } catch (HsmException e) {
             throw new SignatureException(e.getMessage(), e);

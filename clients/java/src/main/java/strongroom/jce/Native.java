@@ -20,6 +20,8 @@ final class Native {
 
     static native boolean takesKeysOut(long hsm);
 
+    static native boolean waitsForApprovals(long hsm);
+
     static native void close(long hsm);
 
     static native void login(long hsm, byte[] user, byte[] password);

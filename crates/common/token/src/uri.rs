@@ -1,4 +1,4 @@
-//! The PKCS#11 URI (RFC 7512) of a seal's key.
+//! The PKCS#11 URI (RFC 7512) of a private key.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,19 +10,33 @@ const FORM: &str =
 /// A parsed URI.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyUri {
-    pub(crate) text: String,
+    /// As it was given.
+    pub text: String,
     /// The attributes that select token and key.
     pub path: BTreeMap<String, Vec<u8>>,
-    pub(crate) module: PathBuf,
-    /// The file with the token's PIN.
+    /// The PKCS#11 module.
+    pub module: PathBuf,
+    /// The file with the token's PIN; empty if a person types it.
     pub pin_file: PathBuf,
-    pub(crate) environment: Vec<(String, String)>,
+    /// The variables of `x-env`, for the module.
+    pub environment: Vec<(String, String)>,
 }
 
 impl FromStr for KeyUri {
     type Err = String;
 
+    /// Parses the URI of a key that is used without a person.
     fn from_str(text: &str) -> Result<Self, String> {
+        Self::parse(text, true)
+    }
+}
+
+impl KeyUri {
+    /// Parses a URI.
+    ///
+    /// # Errors
+    /// It is malformed, names no key or no module, or lacks `pin-source` and `needs_pin_file`.
+    pub fn parse(text: &str, needs_pin_file: bool) -> Result<Self, String> {
         let (path, query) =
             text.strip_prefix("pkcs11:").and_then(|rest| rest.split_once('?')).ok_or(FORM)?;
         let mut uri = Self { text: text.to_owned(), ..Self::default() };
@@ -48,7 +62,8 @@ impl FromStr for KeyUri {
                 _ => return Err(format!("the attribute {name} is not supported here: {FORM}")),
             }
         }
-        if !uri.module.is_absolute() || !uri.pin_file.is_absolute() {
+        let has_pin_file = needs_pin_file || !uri.pin_file.as_os_str().is_empty();
+        if !uri.module.is_absolute() || (has_pin_file && !uri.pin_file.is_absolute()) {
             return Err(format!("module-path and pin-source must be absolute paths: {FORM}"));
         }
         if !uri.path.contains_key("object") && !uri.path.contains_key("id") {

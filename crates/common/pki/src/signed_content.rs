@@ -1,0 +1,204 @@
+//! Reads the part of a certificate, CRL or CSR that its issuer signs, so that a person can approve the signature.
+//!
+//! Every extension is shown: one that has no words here, as its identifier and its bytes.
+
+use std::net::IpAddr;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use der::{Decode, Encode};
+use strongroom_files::hex;
+use x509_cert::TbsCertificate;
+use x509_cert::crl::TbsCertList;
+use x509_cert::ext::Extension;
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAltName};
+use x509_cert::request::CertReqInfo;
+use x509_cert::time::Time;
+
+use crate::{ObjectIdentifier, calendar};
+
+const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
+const EXTENSION_REQUEST: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.14");
+const EXTENDED_USAGES: [(&str, &str); 7] = [
+    ("1.3.6.1.5.5.7.3.1", "TLS server"),
+    ("1.3.6.1.5.5.7.3.2", "TLS client"),
+    ("1.3.6.1.5.5.7.3.3", "code signing"),
+    ("1.3.6.1.5.5.7.3.4", "e-mail"),
+    ("1.3.6.1.5.5.7.3.8", "time stamps"),
+    ("1.3.6.1.5.5.7.3.9", "OCSP signing"),
+    ("2.5.29.37.0", "any"),
+];
+
+/// The fields of something that is to be signed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SignedContent {
+    /// `certificate`, `CRL` or `CSR`.
+    pub kind: &'static str,
+    /// Names and values. The author's own text in them is quoted.
+    pub fields: Vec<(String, String)>,
+}
+
+impl SignedContent {
+    /// Parses a TBSCertificate, TBSCertList or CertificationRequestInfo in DER; `None` for anything else.
+    pub fn parse(der: &[u8]) -> Option<Self> {
+        // What does not encode to the same bytes may have parts that the parser has skipped.
+        fn exact<'a, T: Decode<'a> + Encode>(der: &'a [u8]) -> Option<T> {
+            T::from_der(der).ok().filter(|parsed| parsed.to_der().is_ok_and(|again| again == der))
+        }
+        if let Some(certificate) = exact(der) {
+            return Self::certificate(&certificate);
+        }
+        exact(der).map(|list| Self::revocation_list(&list)).or_else(|| Self::request(&exact(der)?))
+    }
+
+    fn certificate(certificate: &TbsCertificate) -> Option<Self> {
+        let mut content = Self { kind: "certificate", fields: Vec::new() };
+        let extensions = certificate.extensions().map_or(&[][..], Vec::as_slice);
+        content.add("subject", format!("{:?}", certificate.subject().to_string()));
+        content.add("issuer", format!("{:?}", certificate.issuer().to_string()));
+        if extensions.iter().all(|extension| extension.extn_id != BASIC_CONSTRAINTS) {
+            content.add(
+                "CA",
+                "not stated: some programs accept such a certificate as a CA's".to_owned(),
+            );
+        }
+        let validity = certificate.validity();
+        content
+            .add("valid", format!("{} to {}", time(validity.not_before), time(validity.not_after)));
+        content.add("serial number", hex(certificate.serial_number().as_bytes()));
+        content.add_key(&certificate.subject_public_key_info().to_der().ok()?);
+        extensions.iter().for_each(|extension| content.add_extension(extension));
+        Some(content)
+    }
+
+    fn revocation_list(list: &TbsCertList) -> Self {
+        let mut content = Self { kind: "CRL", fields: Vec::new() };
+        content.add("issuer", format!("{:?}", list.issuer.to_string()));
+        let next = list.next_update.map_or("no stated end".to_owned(), time);
+        content.add("valid", format!("{} to {next}", time(list.this_update)));
+        let revoked = list.revoked_certificates.as_deref().unwrap_or_default();
+        content.add("revoked certificates", revoked.len().to_string());
+        for entry in revoked {
+            let serial = hex(entry.serial_number.as_bytes());
+            content.add(
+                "revoked",
+                format!("serial number {serial}, since {}", time(entry.revocation_date)),
+            );
+            entry
+                .crl_entry_extensions
+                .iter()
+                .flatten()
+                .for_each(|extension| content.add_extension(extension));
+        }
+        list.crl_extensions.iter().flatten().for_each(|extension| content.add_extension(extension));
+        content
+    }
+
+    fn request(request: &CertReqInfo) -> Option<Self> {
+        let mut content = Self { kind: "CSR", fields: Vec::new() };
+        content.add("subject", format!("{:?}", request.subject.to_string()));
+        content.add_key(&request.public_key.to_der().ok()?);
+        for attribute in request.attributes.iter() {
+            if attribute.oid != EXTENSION_REQUEST {
+                // Such as a challenge password, which the request must then not carry to its approvers.
+                return None;
+            }
+            for value in attribute.values.iter() {
+                value
+                    .decode_as::<Vec<Extension>>()
+                    .ok()?
+                    .iter()
+                    .for_each(|it| content.add_extension(it));
+            }
+        }
+        Some(content)
+    }
+
+    fn add_key(&mut self, info: &[u8]) {
+        self.add("public key", format!("SHA-256 {}", hex(digest(&SHA256, info).as_ref())));
+    }
+
+    fn add_extension(&mut self, extension: &Extension) {
+        let (id, value) = (extension.extn_id.to_string(), extension.extn_value.as_bytes());
+        let (name, text) = match id.as_str() {
+            "2.5.29.19" => (
+                "CA",
+                Some(
+                    BasicConstraints::from_der(value)
+                        .map_or("YES, or unreadable".to_owned(), |it| constraints(&it)),
+                ),
+            ),
+            "2.5.29.15" => (
+                "key usage",
+                KeyUsage::from_der(value).ok().map(|it| list(it.0, |it| format!("{it:?}"))),
+            ),
+            "2.5.29.37" => {
+                ("purposes", ExtendedKeyUsage::from_der(value).ok().map(|it| list(it.0, purpose)))
+            }
+            "2.5.29.17" => (
+                "other names",
+                SubjectAltName::from_der(value).ok().map(|it| list(it.0, general_name)),
+            ),
+            "2.5.29.14" => ("subject key id", None),
+            "2.5.29.35" => ("authority key id", None),
+            "2.5.29.20" => ("CRL number", None),
+            "2.5.29.21" => ("reason", None),
+            "2.5.29.30" => ("name constraints", None),
+            "2.5.29.31" => ("CRL addresses", None),
+            "2.5.29.32" => ("policies", None),
+            "1.3.6.1.5.5.7.1.1" => ("issuer's addresses", None),
+            _ => (&*format!("extension {id}"), None),
+        };
+        self.add(name, text.unwrap_or_else(|| format!("DER {}", hex(value))));
+    }
+
+    fn add(&mut self, name: &str, value: String) {
+        self.fields.push((name.to_owned(), value));
+    }
+}
+
+fn constraints(constraints: &BasicConstraints) -> String {
+    match (constraints.ca, constraints.path_len_constraint) {
+        (false, _) => "no".to_owned(),
+        (true, None) => "YES, with any number of CAs below it".to_owned(),
+        (true, Some(length)) => format!("YES, with up to {length} CAs below it"),
+    }
+}
+
+fn purpose(id: ObjectIdentifier) -> String {
+    let id = id.to_string();
+    EXTENDED_USAGES
+        .iter()
+        .find(|(known, _)| *known == id)
+        .map_or(id.clone(), |(_, name)| (*name).to_owned())
+}
+
+fn general_name(name: GeneralName) -> String {
+    let address = |bytes: &[u8]| {
+        <[u8; 4]>::try_from(bytes)
+            .map(IpAddr::from)
+            .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
+    };
+    match &name {
+        GeneralName::DnsName(name) => format!("DNS {:?}", name.as_str()),
+        GeneralName::Rfc822Name(name) => format!("e-mail {:?}", name.as_str()),
+        GeneralName::UniformResourceIdentifier(name) => format!("URI {:?}", name.as_str()),
+        GeneralName::DirectoryName(name) => format!("name {:?}", name.to_string()),
+        GeneralName::IpAddress(bytes) => {
+            format!(
+                "IP {}",
+                address(bytes.as_bytes())
+                    .map_or_else(|_| hex(bytes.as_bytes()), |it| it.to_string())
+            )
+        }
+        _ => format!("DER {}", hex(&name.to_der().unwrap_or_default())),
+    }
+}
+
+fn list<T>(items: impl IntoIterator<Item = T>, show: impl Fn(T) -> String) -> String {
+    Vec::from_iter(items.into_iter().map(show)).join(", ")
+}
+
+fn time(time: Time) -> String {
+    calendar::extended_time(time.to_unix_duration().as_secs())
+}

@@ -1,0 +1,208 @@
+//! Quorum requests. [`strongroom_vault::requests`] has the model.
+//!
+//! An operation that comes with a [`RequestIntent`] runs as always, up to the point where it needs a quorum. There it
+//! spends the request that was filed for the same arguments, or files one and fails.
+//!
+//! - `arguments`: what a request binds of an operation, and which parts approvers don't get.
+//! - `statement`: the bytes that approvers sign.
+//! - `management`: the operations that list and decide requests, and name approvers.
+
+mod arguments;
+mod management;
+mod statement;
+
+use std::collections::BTreeSet;
+
+use strongroom_vault::guard::{AttackGuard, is_enforced};
+use strongroom_vault::level::HAS_QUORUM_REQUESTS;
+use strongroom_vault::requests::{QuorumRequest, QuorumScope, RequestCommand};
+use strongroom_vault::{Command, Handle, Outcome};
+use strongroom_wire::limits::{REQUEST_REASON_BYTES_MAX, REQUEST_SECONDS_MAX};
+use strongroom_wire::message::{Operation, RequestIntent};
+
+use self::arguments::BoundArguments;
+use crate::connection::Connection;
+use crate::error::{Error, bail};
+use crate::keys::objects::VisibleObject;
+
+/// A running operation that may file or spend a request.
+pub(crate) struct RequestedOperation {
+    intent: RequestIntent,
+    arguments: BoundArguments,
+    /// Quorums that it will need after its first.
+    later_quorums: BTreeSet<QuorumScope>,
+    /// The quorums of the request that it has spent.
+    granted: BTreeSet<QuorumScope>,
+    /// For the statement.
+    details: Vec<String>,
+}
+
+impl RequestedOperation {
+    /// Announces a quorum, so that one request covers all that the operation needs.
+    pub(crate) fn expect_quorum(&mut self, scope: QuorumScope) {
+        self.later_quorums.insert(scope);
+    }
+
+    /// Tells approvers about an argument that they can't read.
+    pub(crate) fn add_detail(&mut self, detail: String) {
+        self.details.push(detail);
+    }
+}
+
+impl Connection {
+    /// Notes the arguments of an operation that came with an intent, before it consumes them.
+    pub(crate) fn begin_requested(
+        &mut self,
+        intent: RequestIntent,
+        operation: &mut Operation,
+    ) -> Result<(), Error> {
+        if !arguments::can_be_requested(operation)
+            || !self.request.approvals.is_empty()
+            || self.login().is_none()
+        {
+            return Ok(());
+        }
+        if intent.reason.len() > REQUEST_REASON_BYTES_MAX
+            || intent.lifetime_seconds > REQUEST_SECONDS_MAX
+        {
+            bail!(
+                "a request's reason can have up to 512 bytes, and it can be valid for up to 30 days"
+            );
+        }
+        self.leave_batch()?;
+        self.engine.read_barrier(self.request.header.seen)?;
+        // Approvers approve signing keys, and not only names.
+        let mut access = self.request.access.take();
+        if let Some(access) = &mut access {
+            self.add_registered_keys(&mut access.approvers)?;
+        }
+        if let Operation::SetApprovers(set) = operation {
+            self.add_approver_keys(set)?;
+        }
+        let arguments = BoundArguments::of(operation, access.clone())?;
+        self.request.access = access;
+        let (later_quorums, granted, details) = Default::default();
+        self.request.requested = Some(Box::new(RequestedOperation {
+            intent,
+            arguments,
+            later_quorums,
+            granted,
+            details,
+        }));
+        Ok(())
+    }
+
+    /// Spends the running operation's request for a use of a key, or finds that it has.
+    pub(crate) fn use_request(&mut self, scope: QuorumScope) -> Result<(), Error> {
+        let requested = self.requested()?;
+        if requested.granted.contains(&scope) {
+            return Ok(());
+        }
+        if !requested.granted.is_empty() {
+            // Such as another version of the key, which the approvers have not seen.
+            return Err(scope.service.lacking().into());
+        }
+        let scopes = BTreeSet::from_iter(requested.later_quorums.iter().copied().chain([scope]));
+        let command = self.under_request(
+            &scopes,
+            Command::UseKey { handle: scope.key, service: scope.service },
+        )?;
+        self.step(self.actor(), command)?;
+        self.requested()?.granted = scopes;
+        Ok(())
+    }
+
+    /// A command under the approved request for the running operation.
+    ///
+    /// # Errors
+    /// [`Error::Pending`] if the request lacks approvals, or was only just filed.
+    pub(crate) fn under_request(
+        &mut self,
+        scopes: &BTreeSet<QuorumScope>,
+        command: Command,
+    ) -> Result<Command, Error> {
+        self.require_level(HAS_QUORUM_REQUESTS)?;
+        let keys = self.argument_keys()?;
+        let Some((request, missing)) = self.matching_request(scopes, &keys)? else {
+            let terms = self.new_terms(scopes, &keys, &command)?;
+            // Without the operation's sequence: a retry must not take the filing for the operation itself.
+            let Outcome::RequestFiled(id) =
+                self.step(self.actor(), RequestCommand::File(terms).into())?
+            else {
+                return Err(Error::Bug("expected the request's number"));
+            };
+            let missing = self.read_state(|state| {
+                state.quorum_request(id).map_or(0, |it| state.missing_approvals(it))
+            });
+            return Err(Error::Pending { id, missing });
+        };
+        request.check_not_denied()?;
+        self.check_requested_password(&request)?;
+        if missing > 0 && is_enforced(AttackGuard::RequestApprovals) {
+            return Err(Error::Pending { id: request.id, missing });
+        }
+        let arguments_hash = self.requested()?.arguments.hash(&request.terms.salt, &keys);
+        Ok(Command::Requested { id: request.id, arguments_hash, command: Box::new(command) })
+    }
+
+    /// Whether the running operation was filed as a request before.
+    pub(crate) fn has_filed_request(&mut self) -> Result<bool, Error> {
+        if self.request.requested.is_none() {
+            return Ok(false);
+        }
+        let keys = self.argument_keys()?;
+        Ok(self.matching_request(&BTreeSet::new(), &keys)?.is_some())
+    }
+
+    /// The user's request for the running operation that lacks the fewest approvals, and their number.
+    fn matching_request(
+        &mut self,
+        scopes: &BTreeSet<QuorumScope>,
+        keys: &[VisibleObject],
+    ) -> Result<Option<(QuorumRequest, u32)>, Error> {
+        let (now_ms, wanted) = ((self.engine.clock)(), self.requested()?.intent.id);
+        let mut candidates = self.view(|state, who| {
+            let own = state.quorum_requests().filter(|it| {
+                (who.user() == Some(it.requester) || !is_enforced(AttackGuard::RequestRequester))
+                    && wanted.is_none_or(|id| id == it.id)
+                    && now_ms.max(state.time_ms()) < it.terms.expires_ms
+            });
+            Ok(Vec::from_iter(own.map(|it| (it.clone(), state.missing_approvals(it)))))
+        })?;
+        let arguments = &self.requested()?.arguments;
+        candidates.retain(|(QuorumRequest { terms, .. }, _)| {
+            (scopes.is_subset(&terms.scopes)
+                && arguments.hash(&terms.salt, keys) == terms.arguments_hash)
+                || !is_enforced(AttackGuard::RequestArguments)
+        });
+        Ok(candidates
+            .into_iter()
+            .min_by_key(|(request, missing)| (request.denied_by.is_some(), *missing)))
+    }
+
+    fn check_requested_password(&mut self, request: &QuorumRequest) -> Result<(), Error> {
+        let password = self.request.requested.as_ref().map(|it| &it.arguments.password);
+        if let (Some(verifier), Some(password)) = (&request.terms.password, password)
+            && !self.engine.passwords.permit()?.matches(password, verifier)?
+        {
+            let id = request.id;
+            bail!(
+                "request {id} is for another password: give that one, or run `quorum request cancel {id}` first"
+            );
+        }
+        Ok(())
+    }
+
+    /// The keys that the running operation names. A request is bound to them, and not just to their handles.
+    fn argument_keys(&mut self) -> Result<Vec<VisibleObject>, Error> {
+        let handles = self.requested()?.arguments.handles.clone();
+        handles.into_iter().map(|handle| self.object(Handle(handle))).collect()
+    }
+
+    fn requested(&mut self) -> Result<&mut RequestedOperation, Error> {
+        self.request
+            .requested
+            .as_deref_mut()
+            .ok_or(Error::Bug("the operation came without a request"))
+    }
+}

@@ -1,0 +1,353 @@
+//! Files, decides and spends quorum requests. [`crate::requests`] has the model.
+
+use std::collections::BTreeSet;
+
+use super::{Reply, bad};
+use crate::codec::{self, RecordKey};
+use crate::guard::{AttackGuard, is_enforced};
+use crate::level::HAS_QUORUM_REQUESTS;
+use crate::limits::{
+    REQUEST_APPROVALS_MAX, REQUEST_SCOPES_MAX, REQUESTS_MAX, REQUESTS_PER_USER_MAX,
+    STATEMENT_BYTES_MAX,
+};
+use crate::quorum::Service;
+use crate::refusal::{failed, prohibited};
+use crate::requests::{self, QuorumRequest, QuorumScope, RequestCommand, RequestTerms};
+use crate::state::QuorumRecord;
+use crate::{Action, Command, Outcome, Principal, Refusal, Role, State, User, UserId};
+
+impl State {
+    pub(super) fn execute_request_command(
+        &mut self,
+        who: &Principal,
+        command: RequestCommand,
+    ) -> Reply {
+        self.require_level(HAS_QUORUM_REQUESTS)?;
+        self.require_cloudhsm()?;
+        match command {
+            RequestCommand::File(terms) => return self.file_request(who, terms),
+            RequestCommand::Approve { id, public_key, signature } => {
+                self.approve(who, id, public_key, &signature)?
+            }
+            RequestCommand::Deny(id) => self.deny(who, id)?,
+            RequestCommand::Cancel(id) => {
+                let (user, request) = self.visible_request(who, id)?;
+                if request.requester != user.id {
+                    return Err(prohibited(format!(
+                        "only its requester can cancel request {id}: deny it instead"
+                    )));
+                }
+                self.remove_requests(|request| request.id == id);
+            }
+            RequestCommand::Expire(id) => {
+                self.authorise(who, &Action::Maintain)?;
+                if self
+                    .quorum_request(id)
+                    .is_none_or(|request| self.time_ms() < request.terms.expires_ms)
+                {
+                    return Err(bad(format!("request {id} is gone, or has not expired")));
+                }
+                self.remove_requests(|request| request.id == id);
+            }
+            RequestCommand::SetEnforcement(enforced) => {
+                self.set_request_enforcement(who, enforced)?
+            }
+            RequestCommand::SetApprovers { key, approvers } => {
+                self.set_approvers(who, key, &approvers)?
+            }
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn file_request(&mut self, who: &Principal, terms: RequestTerms) -> Reply {
+        let Principal::User { user: requester, role, .. } = *who else {
+            return Err(Refusal::not_logged_in());
+        };
+        if !(1..=REQUEST_SCOPES_MAX).contains(&terms.scopes.len()) {
+            return Err(bad("a request can need 1 to 32 quorums: transfer some of the keys first"));
+        }
+        if terms.statement.len() > STATEMENT_BYTES_MAX
+            || terms.removed_users.len() > crate::limits::USERS_MAX
+        {
+            return Err(bad("the operation's arguments are too long for a request"));
+        }
+        terms.password.as_ref().map_or(Ok(()), super::users::check_verifier)?;
+        for QuorumScope { service, key } in &terms.scopes {
+            if service.is_of_key() {
+                // The requester need not see it: it may be a wallet's key above the one that it uses.
+                self.object(*key).ok_or_else(Refusal::no_such_object)?;
+            } else {
+                self.authorise(who, &Action::ManageUsers)?;
+            }
+        }
+        let is_full = self.requests_of(requester).count() >= REQUESTS_PER_USER_MAX;
+        let displaced = self
+            .requests_of(requester)
+            .find(|it| is_full && it.denied_by.is_some())
+            .map(|it| it.id);
+        if is_full && displaced.is_none() {
+            return Err(failed(
+                "you have 32 open requests, which is the limit: end some with `cloudhsm-cli quorum request cancel`",
+            ));
+        }
+        // Crypto users must not be able to block the admins.
+        if !is_full && role != Role::Admin && self.quorum.requests.len() >= REQUESTS_MAX {
+            return Err(failed(
+                "the cluster is at its limit of 1,024 requests: wait until some end",
+            ));
+        }
+        let mut record = self.quorum.record.unwrap_or_default();
+        let id =
+            record.last_request.checked_add(1).ok_or_else(|| failed("no request ids are left"))?;
+        record.last_request = id;
+        self.put_quorum(record);
+        self.remove_requests(|request| Some(request.id) == displaced);
+        self.put_request(QuorumRequest {
+            id,
+            requester,
+            terms,
+            signed_by: [].into(),
+            denied_by: None,
+        });
+        Ok(Outcome::RequestFiled(id))
+    }
+
+    fn approve(
+        &mut self,
+        who: &Principal,
+        id: u32,
+        public_key: Vec<u8>,
+        signature: &[u8],
+    ) -> Result<(), Refusal> {
+        let (_, request) = self.visible_request(who, id)?;
+        request.check_not_denied()?;
+        if self.signer_of(request, &public_key).is_none() {
+            return Err(prohibited(format!(
+                "this is not the key of an approver of request {id}: sign with the key that you registered, or that \
+                 you had when you were named as the key's approver"
+            )));
+        }
+        if !requests::is_signed(
+            &public_key,
+            &requests::signed_message(&request.terms.statement),
+            signature,
+        ) {
+            return Err(Refusal::new(
+                cryptoki_sys::CKR_SIGNATURE_INVALID,
+                format!("the signature is not for request {id} of this cluster: sign that request"),
+            ));
+        }
+        let mut request = request.clone();
+        // An approver who keeps changing its key must not fill the list.
+        let votes = request.signed_by.iter().filter(|key| self.signer_of(&request, key).is_some());
+        request.signed_by = votes.cloned().chain([public_key]).collect();
+        if request.signed_by.len() > REQUEST_APPROVALS_MAX {
+            return Err(failed("a request can have at most 48 approvals"));
+        }
+        self.put_request(request);
+        Ok(())
+    }
+
+    /// The approver of a request who votes with this key.
+    pub fn signer_of(&self, request: &QuorumRequest, public_key: &[u8]) -> Option<&User> {
+        request.terms.scopes.iter().find_map(|scope| {
+            self.approvers(*scope)
+                .find(|user| self.voting_keys(*scope, user).any(|key| key == public_key))
+        })
+    }
+
+    fn deny(&mut self, who: &Principal, id: u32) -> Result<(), Refusal> {
+        let (user, request) = self.visible_request(who, id)?;
+        if !self.is_approver_of(user, request) {
+            return Err(prohibited(format!(
+                "only its approvers can deny request {id}: cancel it instead"
+            )));
+        }
+        if request.terms.removed_users.contains(&user.id) {
+            return Err(prohibited(format!(
+                "you can't deny request {id}, because it takes your own vote or password away"
+            )));
+        }
+        let denied_by = request.denied_by.clone().or_else(|| Some(user.name.clone()));
+        self.put_request(QuorumRequest { denied_by, ..request.clone() });
+        Ok(())
+    }
+
+    /// A request that has not expired, and the user who may see it.
+    fn visible_request(
+        &self,
+        who: &Principal,
+        id: u32,
+    ) -> Result<(&User, &QuorumRequest), Refusal> {
+        let user =
+            who.user().and_then(|user| self.user(user)).ok_or_else(Refusal::not_logged_in)?;
+        let request = self.quorum_request(id).filter(|it| self.time_ms() < it.terms.expires_ms);
+        Ok((
+            user,
+            request
+                .filter(|it| self.sees_request(user, it))
+                .ok_or_else(|| Refusal::no_such_request(id))?,
+        ))
+    }
+
+    /// Checks that a request allows `who` to run `command` now.
+    pub(super) fn check_request(
+        &self,
+        who: &Principal,
+        (id, arguments_hash): (u32, &[u8; 32]),
+        command: &Command,
+    ) -> Result<(), Refusal> {
+        self.require_level(HAS_QUORUM_REQUESTS)?;
+        let (user, request) = self.visible_request(who, id)?;
+        request.check_not_denied()?;
+        if request.requester != user.id && is_enforced(AttackGuard::RequestRequester) {
+            return Err(prohibited(format!("request {id} belongs to another user")));
+        }
+        let is_covered = self.required_quorums(who, command)?.is_subset(&request.terms.scopes);
+        let is_same = is_covered && request.terms.arguments_hash == *arguments_hash;
+        if !is_same && is_enforced(AttackGuard::RequestArguments) {
+            return Err(prohibited(format!(
+                "request {id} is for another operation, or for other arguments"
+            )));
+        }
+        match self.tallies(request).iter().find(|tally| tally.missing() > 0) {
+            Some(tally) if is_enforced(AttackGuard::RequestApprovals) => {
+                Err(tally.scope.service.failed(format!("request {id} lacks approvals")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The users whom a command would stop from denying requests. They can't deny its own request, or one person could
+    /// block a quorum for good.
+    pub fn users_removed_by(&self, command: &Command) -> BTreeSet<UserId> {
+        match command {
+            Command::DeleteUser { name, .. }
+            | Command::ChangePassword { name, .. }
+            | Command::ChangeSigner { name, .. }
+            | Command::ShareObject { name, share: false, .. } => {
+                self.user_by_name(name).map(|user| user.id).into_iter().collect()
+            }
+            Command::Request(command) => match &**command {
+                RequestCommand::SetApprovers { key, approvers } => {
+                    let present =
+                        self.approvers(QuorumScope { service: Service::KeyManagement, key: *key });
+                    present.map(|user| user.id).filter(|id| !approvers.contains_key(id)).collect()
+                }
+                _ => BTreeSet::new(),
+            },
+            _ => BTreeSet::new(),
+        }
+    }
+
+    /// The checks of a command that can be made without running it.
+    pub(super) fn check_before_request(
+        &self,
+        who: &Principal,
+        command: &Command,
+    ) -> Result<(), Refusal> {
+        match command {
+            Command::CreateUser { name, .. } => self.check_name_is_free(name),
+            Command::DeleteUser { name, role } => {
+                self.check_user_deletion(who, name, *role).map(drop)
+            }
+            Command::ShareObject { name, role, .. } => self.named(name, *role).map(drop),
+            Command::SetQuorumValue { service, value } => {
+                self.plan_quorum_value(who, *service, *value).map(drop)
+            }
+            Command::Request(command) => match &**command {
+                RequestCommand::SetApprovers { key, approvers } => {
+                    self.plan_approvers(who, *key, approvers).map(drop)
+                }
+                RequestCommand::SetEnforcement(enforced) => {
+                    self.plan_enforcement(who, *enforced).map(drop)
+                }
+                _ => Ok(()),
+            },
+            _ => Ok(()),
+        }
+    }
+
+    fn plan_enforcement(
+        &self,
+        who: &Principal,
+        enforces_requests: bool,
+    ) -> Result<QuorumRecord, Refusal> {
+        self.authorise(who, &Action::ManageUsers)?;
+        let record = QuorumRecord { enforces_requests, ..self.quorum.record.unwrap_or_default() };
+        self.check_enforceable(&record, None)?;
+        Ok(record)
+    }
+
+    fn set_request_enforcement(&mut self, who: &Principal, enforced: bool) -> Result<(), Refusal> {
+        self.put_quorum(self.plan_enforcement(who, enforced)?);
+        self.remove_tokens(|token| enforced && token.service != Service::Registration);
+        Ok(())
+    }
+
+    /// While requests are enforced, no admin decides alone, and enough can approve, also without the admin `leaving`.
+    pub(crate) fn check_enforceable(
+        &self,
+        record: &QuorumRecord,
+        leaving: Option<&User>,
+    ) -> Result<(), Refusal> {
+        if !record.enforces_requests {
+            return Ok(());
+        }
+        if record.values.user.min(record.values.quorum) < 2 {
+            return Err(prohibited(
+                "enforced requests need `user` and `quorum` values of at least 2: see `quorum token-sign \
+                 set-quorum-value`",
+            ));
+        }
+        let admins = self
+            .users()
+            .filter(|user| user.role == Role::Admin && leaving.is_none_or(|it| it.id != user.id));
+        let keys = BTreeSet::from_iter(admins.filter_map(User::request_key));
+        let needed = record.values.highest();
+        if keys.len() < needed as usize {
+            return Err(prohibited(format!(
+                "a quorum needs {needed} admins, and only {} would have a key of their own to approve with: have another \
+                 run `user change-quorum token-sign register --sign-with KEY` first",
+                keys.len()
+            )));
+        }
+        Ok(())
+    }
+
+    /// The same for the present settings, if `user` is an admin who loses its key.
+    pub(super) fn check_enforceable_without(&self, user: &User) -> Result<(), Refusal> {
+        let has_vote = user.role == Role::Admin && user.request_key().is_some();
+        self.quorum
+            .record
+            .filter(|_| has_vote)
+            .map_or(Ok(()), |record| self.check_enforceable(&record, Some(user)))
+    }
+
+    fn put_request(&mut self, request: QuorumRequest) {
+        self.changes.put(RecordKey::Request(request.id), codec::encode_request(&request));
+        self.quorum.requests.insert(request.id, request);
+    }
+
+    /// Removes the matching requests.
+    pub(super) fn remove_requests(&mut self, matches: impl Fn(&QuorumRequest) -> bool) {
+        for (id, _) in self.quorum.requests.extract_if(.., |_, request| matches(request)) {
+            self.changes.delete(RecordKey::Request(id));
+        }
+    }
+}
+
+impl QuorumRequest {
+    /// Refuses a request that was denied.
+    ///
+    /// # Errors
+    /// CKR_FUNCTION_REJECTED.
+    pub fn check_not_denied(&self) -> Result<(), Refusal> {
+        let Some(name) = &self.denied_by else { return Ok(()) };
+        let id = self.id;
+        let message = format!(
+            "{name} has denied request {id}. To ask again, its requester runs `quorum request cancel {id}` first"
+        );
+        Err(Refusal::new(cryptoki_sys::CKR_FUNCTION_REJECTED, message))
+    }
+}

@@ -1,0 +1,141 @@
+//! Quorum requests: an operation waits in the state until its approvers have signed it (from level 4 on).
+//!
+//! The engine describes the operation in a *statement*, which the vault keeps without reading it, and hashes the
+//! operation's arguments. Approvers sign [`signed_message`]. The requester then sends the operation again, and the engine
+//! proposes it as [`Command::Requested`](crate::Command::Requested) with the hash of what came this time.
+//! `docs/spec/requests.md` has the format.
+
+use std::collections::BTreeSet;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PSS_2048_8192_SHA256,
+    UnparsedPublicKey, VerificationAlgorithm,
+};
+
+use crate::access::NamedApprovers;
+use crate::quorum::{Service, is_signer_key};
+use crate::{Handle, PasswordVerifier, UserId};
+
+/// One quorum that an operation needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QuorumScope {
+    /// Its service.
+    pub service: Service,
+    /// The key, for a key service; otherwise 0.
+    pub key: Handle,
+}
+
+impl QuorumScope {
+    /// A quorum of the admins.
+    pub fn of_admins(service: Service) -> Self {
+        Self { service, key: Handle(0) }
+    }
+}
+
+/// What a request is bound to. It never changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestTerms {
+    /// The bytes that approvers read.
+    pub statement: Vec<u8>,
+    /// The salt of `arguments_hash`.
+    pub salt: [u8; 16],
+    /// Of the operation and its arguments, without a password.
+    pub arguments_hash: [u8; 32],
+    /// Of the password that the operation sets. Approvers never get it.
+    pub password: Option<PasswordVerifier>,
+    /// The quorums that must all approve.
+    pub scopes: BTreeSet<QuorumScope>,
+    /// The approvers who can't deny it: see [`State::users_removed_by`](crate::State::users_removed_by).
+    pub removed_users: BTreeSet<UserId>,
+    /// The wall time from which it is void.
+    pub expires_ms: u64,
+}
+
+/// A request that has not run yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QuorumRequest {
+    /// Its number.
+    pub id: u32,
+    /// The only user who can run it.
+    pub requester: UserId,
+    /// What it is bound to.
+    pub terms: RequestTerms,
+    /// The public keys that have signed it. Whose votes they are is decided when it runs.
+    pub signed_by: BTreeSet<Vec<u8>>,
+    /// The name of the approver who has denied it. It stays until it expires, so that its requester learns that.
+    pub denied_by: Option<String>,
+}
+
+/// A command about requests, or about who approves them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RequestCommand {
+    /// Files a request of the user who is logged in.
+    File(RequestTerms),
+    /// Adds an approver's signature. The requester or any approver may deliver it.
+    Approve {
+        /// The request.
+        id: u32,
+        /// The approver's key: SubjectPublicKeyInfo, DER.
+        public_key: Vec<u8>,
+        /// Over [`signed_message`].
+        signature: Vec<u8>,
+    },
+    /// Denies a request for good (any of its approvers).
+    Deny(u32),
+    /// Removes a request (its requester).
+    Cancel(u32),
+    /// Removes a request that has expired (`System`).
+    Expire(u32),
+    /// Turns quorum tokens off, or on again (an admin).
+    SetEnforcement(bool),
+    /// Names the approvers of all versions of a key (its owner).
+    SetApprovers {
+        /// The newest version.
+        key: Handle,
+        /// Each with the key that it has registered.
+        approvers: NamedApprovers,
+    },
+}
+
+impl From<RequestCommand> for crate::Command {
+    fn from(command: RequestCommand) -> Self {
+        Self::Request(Box::new(command))
+    }
+}
+
+/// The bytes that an approver's key signs. RSA keys use PSS, so that no signature of a token or of an MFA challenge,
+/// which people make without seeing the message, is valid for a request.
+pub fn signed_message(statement: &[u8]) -> Vec<u8> {
+    [b"strongroom quorum request 1\0", digest(&SHA256, statement).as_ref()].concat()
+}
+
+/// Whether `signature` is this key's over `message`, by the scheme of requests.
+pub fn is_signed(public_key: &[u8], message: &[u8], signature: &[u8]) -> bool {
+    let rsa = || is_signer_key(public_key).then_some((&RSA_PSS_2048_8192_SHA256 as _, public_key));
+    curve_point(public_key).or_else(rsa).is_some_and(|(algorithm, key)| {
+        UnparsedPublicKey::new(algorithm, key).verify(message, signature).is_ok()
+    })
+}
+
+/// Whether a SubjectPublicKeyInfo is of P-256, P-384 or Ed25519.
+pub fn is_curve_key(public_key: &[u8]) -> bool {
+    curve_point(public_key).is_some()
+}
+
+/// Each key has one accepted encoding, so that equal keys have equal bytes.
+fn curve_point(public_key: &[u8]) -> Option<(&'static dyn VerificationAlgorithm, &[u8])> {
+    const P256: &[u8] =
+        b"\x30\x59\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x03\x42\x00";
+    const P384: &[u8] = b"\x30\x76\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x22\x03\x62\x00";
+    const EDWARDS: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
+    let point = |header: &[u8], bytes: usize| {
+        public_key.strip_prefix(header).filter(|point| point.len() == bytes)
+    };
+    match (point(P256, 65), point(P384, 97), point(EDWARDS, 32)) {
+        (Some(point @ [4, ..]), ..) => Some((&ECDSA_P256_SHA256_FIXED, point)),
+        (_, Some(point @ [4, ..]), _) => Some((&ECDSA_P384_SHA384_FIXED, point)),
+        (.., Some(point)) => Some((&ED25519, point)),
+        _ => None,
+    }
+}

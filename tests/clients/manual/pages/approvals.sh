@@ -1,0 +1,40 @@
+# Two admins with quorum values of 2, and four crypto users. Each has registered NAME.key, except `admin`.
+as() { local role=crypto-user; [[ $1 != admin* ]] || role=admin; CLOUDHSM_ROLE=$role CLOUDHSM_PIN=$1:test-password "${@:2}"; }
+approve() { for name in "${@:2}"; do as $name cloudhsm-cli quorum request approve $1 --sign-with $name.key <<< yes; done; }
+add_user admin2 admin
+for name in alice bob carol erin; do add_user $name; done
+for name in admin2 alice bob carol erin; do
+    openssl genpkey -algorithm ed25519 -out $name.key
+    as $name cloudhsm-cli user change-quorum token-sign register --sign-with $name.key
+done
+openssl genrsa -out approver.key 2048
+ln -s approver.key admin.key
+for service in user quorum; do as admin cloudhsm-cli quorum token-sign set-quorum-value --service $service --value 2; done
+@ register --sign-with
+as admin run
+@ user create
+passwords() { printf '%s\n' dana-password dana-password; }
+if [ ! -e filed ]; then fails 'request 1 needs 2 approvals' as admin run < <(passwords); touch filed; else as admin run < <(passwords); fi
+@ request list
+as admin2 run | grep 'who gets a vote'
+@ request approve
+as admin run <<< yes
+approve 1 admin2
+@ request show
+fails 'request 2 needs 2 approvals' as admin cloudhsm-cli user delete --username dana --role admin --request 'has left'
+as admin2 run
+@ request sign
+STRONGROOM_CONFIG=/nowhere run <<< yes
+@ request submit
+as admin2 run | jq -e '.data.missing == 1'
+@ set-approvers
+fails 'request 3 needs 2 approvals' run
+approve 3 alice bob
+run | grep erin
+@ request enforce
+strongroom status | grep 'quorum request enforce'
+as admin run 2> waiting.log &
+await 'grep "request 4" waiting.log'
+approve 4 admin admin2
+wait $!
+strongroom status | fails '' grep -c 'quorum request enforce'
