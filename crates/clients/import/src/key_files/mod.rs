@@ -90,6 +90,7 @@ pub fn read_private_key(path: &Path, password: Option<&[u8]>) -> Result<Option<K
     password.map_or(Ok(()), |password| passwords.add(password))?;
     let mut reader = KeyFileReader {
         plain_keys: Some(Vec::new()),
+        budget: WorkBudget(FILE_ITERATIONS_MAX),
         ..KeyFileReader::new(&options, &mut passwords)?
     };
     let read = read_file(path).and_then(|file| reader.content(path, file.as_bytes()));
