@@ -16,8 +16,8 @@ use strongroom_client::load_balancer::{
 };
 use strongroom_client::{IndexWatermarks, RequestIndices};
 use strongroom_wire::message::{
-    Attach, Hello, Login, Operation, Outcome, RenewLogin, Reply, Request, Retry, Role, Topology,
-    WorkloadLogin, WorkloadProof,
+    Attach, Hello, KeyAccess, Login, Operation, Outcome, RenewLogin, Reply, Request, RequestIntent,
+    Retry, Role, Topology, WorkloadLogin, WorkloadProof,
 };
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -88,6 +88,15 @@ impl CallResult {
     }
 }
 
+/// The parts of a request beside its operation.
+#[derive(Default)]
+pub struct RequestOptions {
+    /// The sharing and quorum of a new key.
+    pub access: Option<KeyAccess>,
+    /// Lets the operation file or spend a quorum request.
+    pub intent: Option<RequestIntent>,
+}
+
 /// A client program with one thread.
 pub struct Client {
     world: Arc<World>,
@@ -100,6 +109,8 @@ pub struct Client {
     key: Ed25519KeyPair,
     ticket: Vec<u8>,
     sequence: u64,
+    /// Those of the current request.
+    options: RequestOptions,
     seen: IndexWatermarks,
     /// The HSM's answer count when the current request was sent.
     answers: u32,
@@ -133,6 +144,7 @@ impl Client {
             key,
             ticket: Vec::new(),
             sequence: 0,
+            options: RequestOptions::default(),
             seen: IndexWatermarks::new(),
             answers: 0,
             rng,
@@ -147,6 +159,18 @@ impl Client {
     /// Sends a request until it is answered or given up, under one number.
     pub fn call(&mut self, operation: &dyn Fn() -> Operation) -> CallResult {
         self.call_on_channel(&|_| operation())
+    }
+
+    /// The same with options.
+    pub fn call_with(
+        &mut self,
+        options: RequestOptions,
+        operation: &dyn Fn() -> Operation,
+    ) -> CallResult {
+        self.options = options;
+        let called = self.call(operation);
+        self.options = RequestOptions::default();
+        called
     }
 
     /// The same for a request that depends on its connection's channel binding.
@@ -355,6 +379,8 @@ impl Client {
     ) -> Result<HsmResponse, (AttemptError, bool)> {
         let Some(line) = self.lines.get(&key) else { return Err((AttemptError::Broken, false)) };
         let asked = self.seen.ask(&operation);
+        // Messages without a sequence only set the connection up.
+        let options = (sequence != 0).then_some(&self.options);
         let request = Request {
             api_level: 1,
             sequence,
@@ -362,6 +388,8 @@ impl Client {
             seen_index: asked.seen,
             needs_index: asked.needs,
             session: 1,
+            access: options.and_then(|it| it.access.clone()),
+            intent: options.and_then(|it| it.intent.clone()).map(Box::new),
             operation: Some(operation),
             ..Request::default()
         };
@@ -465,6 +493,12 @@ impl Client {
     #[must_use]
     pub fn channel_binding(&self) -> Option<[u8; 32]> {
         Some(self.lines.get(&self.current?)?.binding)
+    }
+
+    /// The HSM that gave the last answer.
+    #[must_use]
+    pub fn current_hsm(&self) -> Option<MachineId> {
+        self.machine_of(self.current?)
     }
 
     fn keep_ticket(&mut self, mut called: CallResult) -> CallResult {

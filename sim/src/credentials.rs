@@ -89,6 +89,6 @@ impl Credential {
     }
 }
 
-fn public_key_der(key: &Ed25519KeyPair) -> Vec<u8> {
+pub(crate) fn public_key_der(key: &Ed25519KeyPair) -> Vec<u8> {
     key.public_key().as_der().expect("the backend encodes its keys").as_ref().to_vec()
 }

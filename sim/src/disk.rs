@@ -14,6 +14,7 @@ use strongroom_cluster::disk::{
     SpooledSnapshot, WriteBatch,
 };
 use strongroom_crypto::SecretBytes;
+use strongroom_store::audit::ChangeRecord;
 use strongroom_store::{BootInfo, Error, LogPosition, LogRow, LogState};
 use strongroom_vault::{LogIndex, ObjectId, State, StateChange};
 
@@ -39,6 +40,21 @@ pub struct DiskImage {
     kept: Option<StoredSnapshot>,
     /// Blocks of key-use records.
     pub uses: u64,
+    /// The entries that this HSM has applied itself, by their index.
+    pub entries: BTreeMap<u64, Arc<LoggedEntry>>,
+}
+
+/// An applied entry, for the checks.
+pub struct LoggedEntry {
+    /// Its audit record.
+    pub record: ChangeRecord,
+    /// Whether it has stored a reply for its client's retries.
+    pub stores_reply: bool,
+}
+
+/// Whether a row is of a client or of a reply, by the first byte of its key.
+fn is_reply_row(key: &[u8]) -> bool {
+    matches!(key.first(), Some(5 | 6))
 }
 
 /// A snapshot as another HSM sealed it.
@@ -88,6 +104,12 @@ impl DiskImage {
             }
             self.applied.index = applied.index;
             applied.changes.iter().for_each(|change| self.change(change));
+            let stores_reply = applied
+                .changes
+                .iter()
+                .any(|it| matches!(it, StateChange::Put { key, .. } if is_reply_row(key)));
+            let entry = LoggedEntry { record: applied.audit.clone(), stores_reply };
+            self.entries.insert(applied.index.0, Arc::new(entry));
         }
         if let Some((position, members)) = &batch.applied_to {
             self.applied.position = Some(*position);
@@ -282,8 +304,7 @@ impl PhysicalDisk {
         inner.under_way = None;
         inner.seen.boots += 1;
         if inner.health == DiskHealth::ForgetsReplies {
-            // Records of clients and of replies, by the first byte of their keys.
-            inner.seen.rows.retain(|key, _| !matches!(key.first(), Some(5 | 6)));
+            inner.seen.rows.retain(|key, _| !is_reply_row(key));
         }
         let boots = inner.seen.boots;
         if let Some(synced) = &mut inner.synced {

@@ -101,6 +101,13 @@ impl History {
         inner.slowest_use_ms = inner.slowest_use_ms.max(ms);
     }
 
+    /// Counts changes and uses of a key that has no history here.
+    pub fn add_totals(&self, changes: u64, uses: u64) {
+        let mut inner = self.lock();
+        inner.changes += changes;
+        inner.uses += uses;
+    }
+
     /// Counts a request that a client gave up.
     pub fn gave_up(&self) {
         self.lock().given_up += 1;

@@ -567,8 +567,7 @@ impl Replicator for FaultyReplicator {
                     });
                 }
             }
-            (Some(Mutant::StaleTicket), Command::CloseLogins { .. })
-            | (Some(Mutant::NoTick), Command::Tick { .. }) => {
+            (Some(mutant), command) if mutant.skips(command) => {
                 let index = self.node.state().durable();
                 return Ok(CommittedEntry { index, result: Ok(Outcome::Done) });
             }

@@ -36,6 +36,7 @@ pub mod mutant;
 pub mod network;
 mod owner;
 pub mod random;
+mod requests;
 pub mod scenario;
 pub mod slow_machines;
 pub mod throughput;

@@ -2,9 +2,11 @@
 //!
 //! They live in the virtual parts (a disk that lies, peers that forget) and in the thin layer between engine and node,
 //! so the product has no trace of them. One exception is `early-ack`. It can't be injected from outside, so it is a
-//! feature of the cluster crate and needs its own build. Those of logins by token or key switch off a guard of the vault.
+//! feature of the cluster crate and needs its own build. Some switch off a guard of the vault.
 
+use strongroom_vault::Command;
 use strongroom_vault::guard::{self, AttackGuard};
+use strongroom_vault::requests::RequestCommand;
 
 use crate::disk::DiskHealth;
 use crate::scenario;
@@ -77,6 +79,14 @@ pub enum Mutant {
     UnreportedOldLogins,
     /// After a rotation, backups wait for the new kit to sign the cluster's key.
     BackupNeedsCertificate,
+    /// A quorum request is not removed when it has run.
+    ReusableRequest,
+    /// A quorum request's approvals are not counted.
+    UncountedApprovals,
+    /// The denial of a quorum request is confirmed, but does nothing.
+    IgnoredDenial,
+    /// The cancellation of a quorum request is confirmed, but does nothing.
+    IgnoredCancellation,
 }
 
 /// All of them, the scenario that each is run in, and the seeds within which it must be noticed.
@@ -113,6 +123,10 @@ pub const MUTANTS: &[(Mutant, &str, u64)] = &[
     (Mutant::GatewayResetByAdmin, "owner", 20),
     (Mutant::UnreportedOldLogins, "owner", 40),
     (Mutant::BackupNeedsCertificate, "owner", 20),
+    (Mutant::ReusableRequest, "requests", 5),
+    (Mutant::UncountedApprovals, "requests", 5),
+    (Mutant::IgnoredDenial, "requests", 5),
+    (Mutant::IgnoredCancellation, "requests", 5),
 ];
 
 /// A mutant by name.
@@ -143,6 +157,8 @@ pub(crate) fn without_its_guard<T>(mutant: Option<Mutant>, work: impl FnOnce() -
         Some(Mutant::TokenExpiry) => guard::without(AttackGuard::TokenExpiry, work),
         Some(Mutant::LoginMaxAge) => guard::without(AttackGuard::LoginMaxAge, work),
         Some(Mutant::BindingRemoval) => guard::without(AttackGuard::BindingRemoval, work),
+        Some(Mutant::ReusableRequest) => guard::without(AttackGuard::RequestSingleUse, work),
+        Some(Mutant::UncountedApprovals) => guard::without(AttackGuard::RequestApprovals, work),
         _ => work(),
     }
 }
@@ -188,7 +204,24 @@ impl Mutant {
             | Self::GatewayResetByAdmin
             | Self::UnreportedOldLogins
             | Self::BackupNeedsCertificate
+            | Self::ReusableRequest
+            | Self::UncountedApprovals
+            | Self::IgnoredDenial
+            | Self::IgnoredCancellation
             | Self::ForgottenMasking => {}
+        }
+    }
+
+    /// Whether it reports a command as done without proposing it.
+    pub(crate) fn skips(self, command: &Command) -> bool {
+        match (self, command) {
+            (Self::StaleTicket, Command::CloseLogins { .. })
+            | (Self::NoTick, Command::Tick { .. }) => true,
+            (Self::IgnoredDenial, Command::Request(it)) => matches!(**it, RequestCommand::Deny(_)),
+            (Self::IgnoredCancellation, Command::Request(it)) => {
+                matches!(**it, RequestCommand::Cancel(_))
+            }
+            _ => false,
         }
     }
 }

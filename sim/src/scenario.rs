@@ -15,6 +15,7 @@ use crate::invariants::{final_checks, watch};
 use crate::logins::{LoginHistory, PasswordChanger};
 use crate::mutant::{Mutant, without_its_guard};
 use crate::network::{FIRST_CLIENT, MachineId, NetworkConditions, SiteLayout};
+use crate::requests::RequestWorkload;
 use crate::slow_machines::MachineSpeed;
 use crate::workload::{Accounts, KeyPool, KeyUser, PasswordGuesser, UserManager};
 use crate::world::World;
@@ -49,6 +50,8 @@ pub struct Scenario {
     bound_programs: u8,
     /// Programs that delete, undelete, purge and transfer keys.
     key_owners: u8,
+    /// Programs that file and run quorum requests; approvers then decide them.
+    requesters: u8,
     /// How long faults are caused, in milliseconds of virtual time.
     troubled_ms: u64,
     /// Kills the leader this many times, instead of all other faults.
@@ -72,6 +75,7 @@ const CALM: Scenario = Scenario {
     unsettled: 0,
     bound_programs: 0,
     key_owners: 0,
+    requesters: 0,
     troubled_ms: 4_000,
     leaders_killed: 0,
     owner_tasks: 0,
@@ -163,6 +167,24 @@ pub const SCENARIOS: &[Scenario] = &[
         guessers: 0,
         key_owners: 2,
         troubled_ms: 20_000,
+        ..CALM
+    },
+    Scenario {
+        name: "requests",
+        about: "quorum requests are approved, denied, cancelled and run on two HSMs at once, while HSMs crash or are cut off",
+        conditions: NetworkConditions::FOUL,
+        faults: &[
+            Fault::Crash,
+            Fault::CrashLeader,
+            Fault::PowerCut,
+            Fault::Part,
+            Fault::OneWay,
+            Fault::PauseLeader,
+        ],
+        key_users: 0,
+        guessers: 0,
+        requesters: 3,
+        troubled_ms: 10_000,
         ..CALM
     },
     Scenario {
@@ -468,6 +490,8 @@ impl Scenario {
         }
         cluster::create(&world, self.hsms, self.witness, &users).await;
         world.trace.note("the cluster works");
+        let requests =
+            if self.requesters > 0 { RequestWorkload::set_up(&world).await } else { None };
         if let Some(mutant) = mutant {
             world.plant(mutant);
         }
@@ -479,7 +503,7 @@ impl Scenario {
         }
         let pool = KeyPool::default();
         let until_ms = world.trace.now_ms() + self.troubled_ms;
-        let mut programs = self.programs(&world, &pool, &users, until_ms);
+        let mut programs = self.programs(&world, &pool, &users, requests.as_ref(), until_ms);
         FaultInjector::new(&world, self.faults).run(until_ms).await;
         while let Some(ended) = programs.join_next().await {
             if let Err(error) = ended {
@@ -490,7 +514,11 @@ impl Scenario {
         world.network.set_sites(SiteLayout::One);
         world.trace.note("the troubles are over");
         deletions::check_periods_end(&world).await;
+        if let Some(requests) = &requests {
+            requests.check_progress().await;
+        }
         final_checks(&world, &pool).await;
+        requests.inspect(|requests| requests.check_log());
         Vec::new()
     }
 
@@ -499,6 +527,7 @@ impl Scenario {
         world: &Arc<World>,
         pool: &KeyPool,
         users: &[&str],
+        requests: Option<&Arc<RequestWorkload>>,
         until_ms: u64,
     ) -> JoinSet<()> {
         let mut programs = JoinSet::new();
@@ -549,6 +578,9 @@ impl Scenario {
             programs.spawn(async move {
                 lockstep::run("key owners", move || owners.work(until_ms)).await;
             });
+        }
+        if let Some(requests) = requests {
+            requests.spawn(&mut programs, &mut machine, self.requesters, until_ms);
         }
         if self.guessers > 0 {
             let accounts = Accounts::default();

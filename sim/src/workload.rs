@@ -117,14 +117,14 @@ pub(crate) fn generate_key(label: &str) -> Operation {
     })
 }
 
-fn attribute(kind: u64, value: &[u8]) -> Attribute {
+pub(crate) fn attribute(kind: u64, value: &[u8]) -> Attribute {
     let mut attribute = Attribute::default();
     attribute.kind = kind;
     attribute.value = value.to_vec();
     attribute
 }
 
-fn label_template(label: &str) -> Template {
+pub(crate) fn label_template(label: &str) -> Template {
     Template { attributes: vec![attribute(CKA_LABEL, label.as_bytes())] }
 }
 

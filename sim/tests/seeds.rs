@@ -33,7 +33,7 @@ fn holds(name: &str, seeds: std::ops::Range<u64>) {
 fn the_same_seed_gives_the_same_trace() {
     let names = [
         "crashes", "network", "five", "logins", "theft", "witness", "recovery", "upgrade",
-        "bindings", "owner",
+        "bindings", "owner", "requests",
     ];
     for name in selected(names) {
         let trace = run(name, 11).trace;
@@ -86,6 +86,32 @@ fn nothing_is_done_under_a_login_that_has_ended() {
 #[test]
 fn deleted_keys_are_unusable_and_kept_for_their_period() {
     holds("deletions", 1..6);
+}
+
+#[test]
+fn no_request_runs_twice_or_without_its_approvals() {
+    for seed in selected(1..6) {
+        let totals = run("requests", seed).totals;
+        // One signature is made after the faults.
+        assert!(totals.uses > 1, "{totals:?}");
+    }
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn requests_that_must_not_run_are_noticed() {
+    for (mutant, expected) in [
+        (Mutant::ReusableRequest, "a request runs twice"),
+        (Mutant::UncountedApprovals, "a request runs without its approvals"),
+        (Mutant::IgnoredDenial, "a request runs after its denial"),
+        (Mutant::IgnoredCancellation, "a request runs after its cancellation"),
+    ] {
+        let problem = mutant::noticed(Some(mutant), "requests", 1, 5).map(|(_, problem)| problem);
+        assert!(
+            problem.as_ref().is_some_and(|it| it.starts_with(expected)),
+            "{mutant:?}: {problem:?}"
+        );
+    }
 }
 
 #[test]
