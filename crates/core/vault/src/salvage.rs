@@ -151,6 +151,9 @@ impl State {
             )
             .chain((0..self.progress.next_node.0).map(NodeId).flat_map(of_node))
             .chain((0..self.quorum.record.unwrap_or_default().next_token).map(RecordKey::Token))
+            .chain(
+                (1..=self.quorum.record.unwrap_or_default().last_request).map(RecordKey::Request),
+            )
             .chain((Handle::FIRST.0..self.progress.next_handle.0).map(Handle).flat_map(of_object))
             .chain(of_clients)
             .chain((0..=self.applied().0).rev().flat_map(|index| {
