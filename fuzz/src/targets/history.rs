@@ -1,12 +1,16 @@
 //! Histories of two clusters, one of each personality, with a command of every kind. They seed the vault's targets.
 
+use aws_lc_rs::encoding::AsDer as _;
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use cryptoki_sys::*;
 use strongroom_vault::attributes::{self, Attribute, CreationMethod};
 use strongroom_vault::lifecycle::{LifecycleCommand, NewOwner};
+use strongroom_vault::quorum::{Service, SignerChange, SignerKey};
+use strongroom_vault::requests::{QuorumScope, RequestCommand, RequestTerms, signed_message};
 use strongroom_vault::{
-    Actor, ClientId, Command, Endorsement, Entry, Handle, JoinPolicy, LogIndex, LoginId, Member,
-    NewObject, NodeId, ObjectId, ObjectMetadata, Outcome, PasswordVerifier, Personality, Role,
-    State, UserId,
+    Actor, ClientId, Command, Endorsement, Entry, Handle, JoinPolicy, KeyPermissions, LogIndex,
+    LoginId, Member, NamedApprovers, NewObject, NodeId, ObjectId, ObjectMetadata, Outcome,
+    PasswordVerifier, Personality, Role, State, UserId,
 };
 
 use crate::disk::Disk;
@@ -70,6 +74,7 @@ fn cloudhsm() -> History {
     history.must(admin, delete);
     history.members(admin);
     history.deletions(admin, alice);
+    history.requests(admin, alice);
     history.close(alice);
     history
 }
@@ -228,6 +233,58 @@ impl History {
         self.must(Actor::System, LifecycleCommand::Expire.into());
     }
 
+    /// Requests run, expire, are cancelled and are denied. Leaves the denied one, and a key with named approvers.
+    fn requests(&mut self, admin: Actor, owner: Actor) {
+        let signers = [(admin, "admin", Role::Admin), (owner, "alice", Role::CryptoUser)];
+        let keys = signers.map(|(actor, name, role)| self.register(actor, name, role));
+        let approvers = NamedApprovers::from_iter(
+            signers.iter().zip(&keys).map(|((_, name, _), key)| (self.user(name).0, spki(key))),
+        );
+        let (user, meta) = (self.user("alice").0, aes(Personality::CloudHsm));
+        let objects = vec![NewObject { id: ObjectId([3; 16]), owner: user, meta, blob: vec![3] }];
+        let access =
+            KeyPermissions { manage_quorum: 2, approvers: approvers.clone(), ..Default::default() };
+        let created = self.must(owner, Command::CreateShared { objects, access });
+        let Outcome::Created(handles) = created else { panic!("no key: {created:?}") };
+        let (key, arguments_hash, statement) = (handles[0], [1; 32], b"statement");
+        for expires_ms in [u64::MAX, u64::MAX, u64::MAX, 1] {
+            let terms = RequestTerms {
+                statement: statement.to_vec(),
+                salt: [2; 16],
+                arguments_hash,
+                password: Some(verifier()),
+                scopes: [QuorumScope { service: Service::KeyManagement, key }].into(),
+                removed_users: [user].into(),
+                expires_ms,
+            };
+            self.must(owner, RequestCommand::File(terms).into());
+        }
+        for (id, signer) in [(1, &keys[0]), (1, &keys[1]), (2, &keys[1])] {
+            let signature = signer.sign(&signed_message(statement)).as_ref().to_vec();
+            let public_key = spki(signer);
+            self.must(owner, RequestCommand::Approve { id, public_key, signature }.into());
+        }
+        let command = Box::new(RequestCommand::SetApprovers { key, approvers }.into());
+        self.must(owner, Command::Requested { id: 1, arguments_hash, command });
+        self.must(admin, RequestCommand::Deny(2).into());
+        self.must(owner, RequestCommand::Cancel(3).into());
+        self.must(Actor::System, RequestCommand::Expire(4).into());
+        self.must(admin, RequestCommand::SetEnforcement(false).into());
+    }
+
+    /// Registers a key that approves requests.
+    fn register(&mut self, actor: Actor, name: &str, role: Role) -> Ed25519KeyPair {
+        let signer = Ed25519KeyPair::from_seed_unchecked(&[role as u8; 32]).expect("a seed");
+        let (service, key, nonce) = (Service::Registration, Handle(0), [4; 16]);
+        let token = self.must(actor, Command::GenerateToken { service, key, nonce });
+        let Outcome::TokenGenerated(approval_data) = token else { panic!("no token: {token:?}") };
+        let signature = signer.sign(&approval_data).as_ref().to_vec();
+        let key = SignerKey { public_key: spki(&signer), approval_data, signature };
+        let (name, change) = (name.to_owned(), SignerChange::Register { key, mfa: false });
+        self.must(actor, Command::ChangeSigner { name, role, verifier: None, change });
+        signer
+    }
+
     /// Makes two objects, changes one, destroys the other.
     fn objects(&mut self, actor: Actor, personality: Personality) {
         let Actor::Login(login) = actor else { return };
@@ -262,6 +319,10 @@ fn member(number: u8) -> Member {
         level: 1,
         name: String::new(),
     }
+}
+
+fn spki(key: &Ed25519KeyPair) -> Vec<u8> {
+    key.public_key().as_der().expect("a public key encodes").as_ref().to_vec()
 }
 
 fn charge(name: &str) -> Command {

@@ -17,6 +17,7 @@ mod peer;
 mod recovery_kit;
 mod seal;
 mod server;
+mod signed_content;
 mod state;
 mod store;
 mod tokens;
@@ -89,6 +90,7 @@ targets! {
     "bip32-xpub", 10_000: wallets::xpub, wallets::xpub_seeds;
     "engine-ticket", 5_000: engine::ticket, engine::ticket_seeds;
     "certificate-files", 10_000: certificate_files::read, certificate_files::seeds;
+    "signed-content", 5_000: signed_content::parse, signed_content::seeds;
     "login-token", 5_000: tokens::token, tokens::token_seeds;
     "issuer-keys", 5_000: tokens::key_set, tokens::key_set_seeds;
     "engine-body", 10_000: engine::body, engine::body_seeds;

@@ -1,5 +1,7 @@
 //! The state machine: any log can be applied, and the disk then matches memory.
 
+use std::sync::LazyLock;
+
 use strongroom_vault::codec::{decode_entry, encode_entry};
 use strongroom_vault::{Command, Entry, LogIndex, Outcome, Refusal, State};
 
@@ -48,6 +50,8 @@ pub(super) fn log_seeds() -> Vec<Vec<u8>> {
 /// The records of a store, a key behind a byte of length and a value in each frame, in any combination. If they are
 /// consistent, the resulting state must accept further entries.
 pub(super) fn load(data: &[u8]) -> bool {
+    static ENTRIES: LazyLock<Vec<Entry>> =
+        LazyLock::new(|| history::all().into_iter().flat_map(|history| history.entries).collect());
     let mut state = State::new();
     for frame in frames(data) {
         let mut fields = Fields(frame);
@@ -60,7 +64,7 @@ pub(super) fn load(data: &[u8]) -> bool {
     }
     let mut disk = Disk { records: state.records().collect(), ..Disk::default() };
     disk.check(&state);
-    for entry in history::all().into_iter().flat_map(|history| history.entries) {
+    for entry in ENTRIES.iter().cloned() {
         // No real log comes near the highest index.
         let Some(index) = state.applied().0.checked_add(1) else { return true };
         let (_, changes) = state.apply(LogIndex(index), entry);

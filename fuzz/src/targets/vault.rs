@@ -46,6 +46,7 @@ pub(super) fn result_seeds() -> Vec<Vec<u8>> {
         Ok(Outcome::LoginCharged { user: None }),
         Ok(Outcome::LoginOpened(LoginId(7))),
         Ok(Outcome::UserCreated(UserId(3))),
+        Ok(Outcome::RequestFiled(7)),
         Ok(Outcome::MemberAdded(NodeId(2))),
         Err(Refusal { ckr: CKR_USER_NOT_LOGGED_IN, message: "log in first".into() }),
     ];

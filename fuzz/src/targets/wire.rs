@@ -84,12 +84,18 @@ pub(super) fn request_seeds() -> Vec<Vec<u8>> {
                 seen_index: 0,
                 needs_index: None,
                 session: 1,
+                intent: matches!(operation, Operation::Sign(_) | Operation::SetApprovers(_))
+                    .then(|| Box::new(intent())),
                 operation: Some(operation),
                 ..Request::default()
             };
             request.encode_to_vec()
         })
         .collect()
+}
+
+pub(super) fn intent() -> RequestIntent {
+    RequestIntent { reason: "a reason".into(), lifetime_seconds: 60, id: None }
 }
 
 pub(super) fn reply_seeds() -> Vec<Vec<u8>> {
@@ -110,6 +116,20 @@ pub(super) fn reply_seeds() -> Vec<Vec<u8>> {
             objects: vec![FoundAttributes { lengths: vec![0, 1, 3], values: vec![7] }; 3],
         }),
         Outcome::Attributes(AttributesReply { attributes: vec![AttributeReply::default()] }),
+        Outcome::Requests(RequestsReply {
+            requests: vec![RequestInfo {
+                id: 1,
+                statement: vec![1; 40],
+                quorums: vec![RequestQuorum {
+                    approvers: vec!["bob".into()],
+                    ..Default::default()
+                }],
+                missing: 2,
+                denied_by: "bob".into(),
+            }],
+            more: true,
+            others: 1,
+        }),
     ];
     outcomes
         .into_iter()
@@ -264,6 +284,20 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::Random(Random { bytes: 32 }),
         Operation::CreateUser(create_user),
         Operation::TokenInfo(TokenInfo {}),
+        Operation::ListRequests(ListRequests { id: 0, after: 1, without_statements: true }),
+        Operation::ApproveRequest(ApproveRequest {
+            id: 1,
+            public_key: vec![1; 44],
+            signature: vec![2; 64],
+        }),
+        Operation::DenyRequest(DenyRequest { id: 1 }),
+        Operation::CancelRequest(CancelRequest { id: 1 }),
+        Operation::EnforceRequests(EnforceRequests { enforced: true }),
+        Operation::SetApprovers(SetApprovers {
+            handle: 0x68_0001,
+            approvers: vec![NamedApprover { user: "alice".into(), public_key: vec![1; 44] }],
+            renewed: vec!["alice".into()],
+        }),
         Operation::DestroyObject(DestroyObject { handle: 0x68_0001 }),
         Operation::ChildTicket(strongroom_wire::message::ChildTicket {
             public_key: vec![1; 32],

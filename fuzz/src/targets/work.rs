@@ -6,7 +6,7 @@ use strongroom_vault::attributes::Attribute as Given;
 use strongroom_vault::{Handle, Personality};
 use strongroom_wire::message::*;
 
-use super::wire::operations;
+use super::wire::{intent, operations};
 use crate::hsm::{FIRST, PASSWORD, scenes, wire};
 use crate::input::framed;
 
@@ -17,6 +17,7 @@ pub(super) fn requests_seeds() -> Vec<Vec<u8>> {
         seeds.push(stream(scene, operations().into_iter().filter(stays_logged_in)));
         seeds.push(stream(scene, work()));
         seeds.push(stream(scene, keys()));
+        seeds.push(stream_with(scene, Some(intent()), work()));
     }
     seeds.extend(work().into_iter().chain(keys()).map(|operation| stream(0, vec![operation])));
     seeds
@@ -28,6 +29,14 @@ fn stays_logged_in(operation: &Operation) -> bool {
 }
 
 fn stream(scene: u8, operations: impl IntoIterator<Item = Operation>) -> Vec<u8> {
+    stream_with(scene, None, operations)
+}
+
+fn stream_with(
+    scene: u8,
+    intent: Option<RequestIntent>,
+    operations: impl IntoIterator<Item = Operation>,
+) -> Vec<u8> {
     let requests = (1..).zip(operations).map(|(sequence, operation)| {
         let request = Request {
             api_level: strongroom_wire::API_LEVEL_MAX,
@@ -36,6 +45,7 @@ fn stream(scene: u8, operations: impl IntoIterator<Item = Operation>) -> Vec<u8>
             seen_index: 0,
             needs_index: None,
             session: 1,
+            intent: intent.clone().map(Box::new),
             operation: Some(operation),
             ..Request::default()
         };

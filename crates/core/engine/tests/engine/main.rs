@@ -26,6 +26,7 @@ mod permissions;
 mod quorum;
 mod remask;
 mod replicate;
+mod requests;
 mod restored;
 mod retries;
 mod rules;

@@ -14,14 +14,14 @@ use strongroom_wire::message::{
 use crate::support::*;
 
 /// A person's key on a disk of their own.
-pub(crate) struct Signer(RsaKeyPair);
+pub(crate) struct Signer(pub(crate) RsaKeyPair);
 
 impl Signer {
     pub(crate) fn new() -> Self {
         Self(RsaKeyPair::generate(KeySize::Rsa2048).expect("an RSA key"))
     }
 
-    fn sign(&self, data: &[u8]) -> Vec<u8> {
+    pub(crate) fn sign(&self, data: &[u8]) -> Vec<u8> {
         let mut signature = vec![0; self.0.public_modulus_len()];
         let random = SystemRandom::new();
         self.0.sign(&RSA_PKCS1_SHA256, &random, data, &mut signature).expect("signed");
@@ -29,7 +29,7 @@ impl Signer {
     }
 
     /// A proof of possession for this login.
-    fn proof(&self, client: &mut Client) -> SignerKey {
+    pub(crate) fn proof(&self, client: &mut Client) -> SignerKey {
         let approval_data = token(client, QuorumService::Registration, 0);
         let signature = self.sign(&approval_data);
         let public_key = self.0.public_key().as_der().expect("DER").as_ref().to_vec();
@@ -76,7 +76,7 @@ fn key(alice: &mut Client, quorum: u32) -> u64 {
     alice.object(aes(&[(CKA_TOKEN, &[1]), (CKA_SIGN, &[1]), (CKA_WRAP, &[1])]))
 }
 
-fn cmac(handle: u64) -> Operation {
+pub(crate) fn cmac(handle: u64) -> Operation {
     sign(handle, mechanism(CKM_AES_CMAC), b"data")
 }
 
@@ -170,7 +170,7 @@ fn of_connections_that_race_on_one_token_one_signs() {
 }
 
 /// A login with a second factor. The challenge or the signer may be someone else's.
-fn log_in_signed(
+pub(crate) fn log_in_signed(
     client: &mut Client,
     password: &[u8],
     signer: &Signer,

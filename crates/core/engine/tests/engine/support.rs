@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use cryptoki_sys::{
@@ -162,8 +162,8 @@ impl Hsm {
 
     /// A client without a login.
     pub(crate) fn client(&self) -> Client {
-        static NEXT: AtomicU8 = AtomicU8::new(1);
-        Client::new(self, [NEXT.fetch_add(1, Ordering::Relaxed); 16])
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        Client::new(self, u128::from(NEXT.fetch_add(1, Ordering::Relaxed)).to_le_bytes())
     }
 
     pub(crate) fn logged_in(&self, user: &str, role: Role) -> Client {
@@ -232,6 +232,8 @@ pub(crate) struct Client {
     pub(crate) approvals: Vec<message::Approval>,
     /// For the next request.
     pub(crate) access: Option<message::KeyAccess>,
+    /// For the next request.
+    pub(crate) intent: Option<message::RequestIntent>,
     /// Other connections of the client may wait for answers to lower sequences.
     pub(crate) shared: bool,
     /// Its session objects, as replies gave them.
@@ -257,6 +259,7 @@ impl Client {
             attach_as: Vec::new(),
             approvals: Vec::new(),
             access: None,
+            intent: None,
             shared: false,
             kept: BTreeMap::new(),
         };
@@ -340,7 +343,7 @@ impl Client {
     /// Sends a request under a sequence of its own.
     pub(crate) fn send(&mut self, sequence: u64, operation: Operation) -> Reply {
         let reply = self.connection.handle(Request {
-            intent: None,
+            intent: self.intent.take().map(Box::new),
             conditions: Vec::new(),
             pace: self.pace.into(),
             destroyed: Vec::new(),

@@ -72,6 +72,7 @@ fn results_come_back_as_they_were() {
     for result in [
         Ok(Outcome::Done),
         Ok(Outcome::Created(vec![crate::Handle(5), crate::Handle(6)])),
+        Ok(Outcome::RequestFiled(7)),
         Ok(Outcome::LoginCharged { user }),
         Ok(Outcome::LoginCharged { user: None }),
         Ok(Outcome::LoginOpened(crate::LoginId(9))),

@@ -5,14 +5,16 @@ use proptest::option;
 use proptest::prelude::*;
 
 use super::members::{member, witness};
-use super::verifier;
+use super::{requests, verifier};
 use crate::lifecycle::{LifecycleCommand, NewOwner};
 use crate::quorum::{Approval, Service, SignerChange, SignerKey};
+use crate::requests::{QuorumScope, RequestCommand, RequestTerms};
 use crate::rules::{Network, RateLimit, Rules, RulesChange};
 use crate::{
     Actor, AttributeFlags, AuditHead, AuditPolicy, ClientId, Command, Endorsement, Entry, Handle,
-    JoinPolicy, KeyPermissions, LogIndex, LoginId, Member, NewObject, NodeId, ObjectId,
-    ObjectMetadata, Personality, Quota, Role, SecurityDomain, ShareHolder, Signer, UserId,
+    JoinPolicy, KeyPermissions, LogIndex, LoginId, Member, NamedApprovers, NewObject, NodeId,
+    ObjectId, ObjectMetadata, Personality, Quota, Role, SecurityDomain, ShareHolder, Signer,
+    UserId,
 };
 
 /// Any entry, most of them sensible.
@@ -160,6 +162,7 @@ fn command() -> impl Strategy<Value = Command> {
             .prop_map(|logins| Command::SeeLogins { logins }),
         4 => fixture(),
         4 => rules(),
+        8 => request_command(),
         5 => lifecycle().prop_map(Command::from),
         1 => user_epoch().prop_map(|(user, epoch)| Command::RefundLogin { user, epoch }),
         1 => vec((0..64_u64).prop_map(LoginId), 0..2)
@@ -354,6 +357,54 @@ fn service() -> impl Strategy<Value = Service> {
     prop::sample::select(Service::ALL.to_vec())
 }
 
+fn approvers() -> impl Strategy<Value = NamedApprovers> {
+    btree_map((0..6_u32).prop_map(UserId), (1..4_u8).prop_map(requests::public_key), 0..3)
+}
+
+/// Commands about quorum requests. They match the requests and keys of [`requests::TestRequests`].
+fn request_command() -> impl Strategy<Value = Command> {
+    let id = || 1..5_u32;
+    let key = || prop_oneof![3 => Just(Handle::FIRST), 1 => handle()];
+    let scope = || {
+        (service(), key()).prop_map(|(service, key)| QuorumScope {
+            service,
+            key: if service.is_of_key() { key } else { Handle(0) },
+        })
+    };
+    let users = btree_set((0..6_u32).prop_map(UserId), 0..2);
+    let terms = (scope(), option::of(scope()), any::<bool>(), users, 0..100_000_u64).prop_map(
+        |(scope, second, has_password, removed_users, expires_ms)| RequestTerms {
+            password: has_password.then(|| verifier("a")),
+            scopes: second.into_iter().chain([scope]).collect(),
+            removed_users,
+            expires_ms,
+            ..requests::terms(scope.service, scope.key)
+        },
+    );
+    let set_approvers = || {
+        (key(), approvers())
+            .prop_map(|(key, approvers)| RequestCommand::SetApprovers { key, approvers }.into())
+    };
+    let guarded = prop_oneof![
+        (name(), role()).prop_map(|(name, role)| super::create_user(&name, role)),
+        (name(), role()).prop_map(|(name, role)| Command::DeleteUser { name, role }),
+        scope().prop_map(|it| Command::UseKey { handle: it.key, service: it.service }),
+        key().prop_map(|handle| Command::DestroyObject { handle }),
+        set_approvers(),
+    ];
+    let signed = prop::sample::select(vec![Service::User, Service::KeyUsage]);
+    prop_oneof![
+        3 => terms.prop_map(|terms| RequestCommand::File(terms).into()),
+        3 => (id(), 1..4_u8, signed).prop_map(|(id, key, signed)| requests::approval(id, key, signed)),
+        3 => (id(), guarded).prop_map(|(id, command)| requests::requested(id, command)),
+        1 => id().prop_map(|id| RequestCommand::Deny(id).into()),
+        1 => id().prop_map(|id| RequestCommand::Cancel(id).into()),
+        1 => id().prop_map(|id| RequestCommand::Expire(id).into()),
+        1 => any::<bool>().prop_map(|enforced| RequestCommand::SetEnforcement(enforced).into()),
+        1 => set_approvers(),
+    ]
+}
+
 fn signer_key() -> impl Strategy<Value = SignerKey> {
     let bytes = || vec(any::<u8>(), 0..3);
     (bytes(), bytes(), bytes()).prop_map(|(public_key, approval_data, signature)| SignerKey {
@@ -369,8 +420,10 @@ fn fixture() -> impl Strategy<Value = Command> {
     let signer =
         (signer_key(), any::<bool>()).prop_map(|(key, mfa)| SignerChange::Register { key, mfa });
     let change = prop_oneof![signer, any::<bool>().prop_map(|mfa| SignerChange::Drop { mfa })];
-    let access = (btree_set((0..6_u32).prop_map(UserId), 0..3), 0..4_u32, 0..4_u32).prop_map(
-        |(shared, manage_quorum, use_quorum)| KeyPermissions {
+    let shared = btree_set((0..6_u32).prop_map(UserId), 0..3);
+    let access = (shared, 0..4_u32, 0..4_u32, option::weighted(0.2, approvers())).prop_map(
+        |(shared, manage_quorum, use_quorum, approvers)| KeyPermissions {
+            approvers: approvers.unwrap_or_default(),
             shared,
             manage_quorum,
             use_quorum,

@@ -7,6 +7,7 @@ mod misuse;
 mod model;
 mod quorum;
 mod replay;
+mod requests;
 mod rules;
 mod salvage;
 mod shares;

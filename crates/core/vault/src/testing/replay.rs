@@ -6,26 +6,38 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::generate::entry;
+use super::requests::TestRequests;
 use super::{TestVault, verifier};
+use crate::requests::RequestCommand;
 use crate::{Actor, Command, Entry, LoginId, Personality, Role, UserId};
 
-/// Random entries, mostly by actors that are logged in, after a set-up that makes them matter.
-fn log() -> impl Strategy<Value = ((Personality, bool), Vec<Entry>)> {
-    let personality = prop_oneof![Just(Personality::CloudHsm), Just(Personality::Token)];
-    ((personality, any::<bool>()), vec(entry(), 0..120))
+/// The state from which a log starts.
+#[derive(Clone, Copy, Debug)]
+enum Start {
+    Token,
+    CloudHsm,
+    KeepsDeletedKeys,
+    HasRequests,
 }
 
-fn vault((personality, is_raised): (Personality, bool)) -> TestVault {
-    match personality {
-        Personality::Token | Personality::SoftHsm2 => TestVault::token().0,
-        Personality::CloudHsm => {
+/// Random entries, mostly by actors that are logged in, after a set-up that makes them matter.
+fn log() -> impl Strategy<Value = (Start, Vec<Entry>)> {
+    let starts = vec![Start::Token, Start::CloudHsm, Start::KeepsDeletedKeys, Start::HasRequests];
+    (prop::sample::select(starts), vec(entry(), 0..120))
+}
+
+fn vault(start: Start) -> TestVault {
+    match start {
+        Start::Token => TestVault::token().0,
+        Start::HasRequests => TestRequests::new().vault,
+        Start::CloudHsm | Start::KeepsDeletedKeys => {
             let mut vault = TestVault::cloudhsm();
             let alice = vault.crypto_user("alice");
             let admin = vault.admin();
-            if is_raised {
+            if matches!(start, Start::KeepsDeletedKeys) {
                 super::deletion::keep_for(&mut vault, admin, 60);
                 for _ in 0..4 {
-                    vault.object(alice, super::aes(personality));
+                    vault.object(alice, super::aes(Personality::CloudHsm));
                 }
             }
             vault
@@ -58,6 +70,9 @@ fn aimed(vault: &TestVault, mut entry: Entry) -> Entry {
 
 /// Whether only the HSMs themselves may do it.
 fn of_the_cluster(command: &Command) -> bool {
+    if let Command::Request(command) = command {
+        return matches!(**command, RequestCommand::Expire(_));
+    }
     matches!(
         command,
         Command::AddMember { .. }

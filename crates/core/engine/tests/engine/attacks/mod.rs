@@ -8,9 +8,10 @@
 mod curves;
 mod extraction;
 mod oracles;
+mod requests;
 mod rsa;
 mod transfers;
-mod wallets;
+pub(crate) mod wallets;
 
 use cryptoki_sys::*;
 use strongroom_vault::guard::{self, AttackGuard};

@@ -17,11 +17,11 @@ use crate::quorum::{Signer, approval, token};
 use crate::support::*;
 
 pub(super) const DERIVES_AND_SIGNS: &[(u64, &[u8])] = &[(CKA_DERIVE, TRUE), (CKA_SIGN, TRUE)];
-pub(super) const STORED: &[(u64, &[u8])] =
+pub(crate) const STORED: &[(u64, &[u8])] =
     &[(CKA_DERIVE, TRUE), (CKA_SIGN, TRUE), (CKA_TOKEN, TRUE)];
 
 /// A seed that may not leave, whose value is the canary.
-pub(super) fn seed(client: &mut Client, more: &[(u64, &[u8])]) -> u64 {
+pub(crate) fn seed(client: &mut Client, more: &[(u64, &[u8])]) -> u64 {
     let (class, kind) = (number(CKO_SECRET_KEY), number(CKK_GENERIC_SECRET));
     let given = [
         (CKA_CLASS, &class[..]),
@@ -219,7 +219,7 @@ fn each_use_of_a_descendant_needs_the_seeds_quorum() {
     });
 }
 
-pub(super) fn from_seed(handle: u64, path: &[u32], private: &[(u64, &[u8])]) -> Operation {
+pub(crate) fn from_seed(handle: u64, path: &[u32], private: &[(u64, &[u8])]) -> Operation {
     Operation::DeriveKeyPair(DeriveKeyPair {
         handle,
         mechanism: CKM_BIP32_MASTER_DERIVE,

@@ -1,0 +1,42 @@
+//! The certificates, CRLs and CSRs that a quorum request shows to its approvers.
+
+use strongroom_pki::SignedContent;
+
+use crate::fixed::{CA, CLUSTER, LEAF, RSA_CA};
+
+/// The signed part of a CRL with one entry.
+const CRL: &[u8] = b"\x30\x3d\x02\x01\x01\x30\x05\x06\x03\x2b\x65\x70\
+    \x30\x0c\x31\x0a\x30\x08\x06\x03\x55\x04\x03\x0c\x01a\x17\x0d260101000000Z\
+    \x30\x14\x30\x12\x02\x01\x2a\x17\x0d260101000000Z";
+
+/// The signed part of a CSR for a CA.
+const CSR: &[u8] = b"\x30\x5e\x02\x01\x00\x30\x0c\x31\x0a\x30\x08\x06\x03\x55\x04\x03\x0c\x01a\
+    \x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00an Ed25519 public key, 32 bytes.\
+    \xa0\x1f\x30\x1d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x09\x0e\x31\x10\
+    \x30\x0e\x30\x0c\x06\x03\x55\x1d\x13\x04\x05\x30\x03\x01\x01\xff";
+
+/// No text of the author's can start a line on an approver's terminal, and a certificate says whether it is a CA's.
+pub(super) fn parse(data: &[u8]) -> bool {
+    let Some(SignedContent { kind, fields }) = SignedContent::parse(data) else { return false };
+    let mut texts = fields.iter().flat_map(|(name, value)| [name, value]);
+    assert!(!texts.any(|text| text.contains(char::is_control)));
+    assert!(kind != "certificate" || fields.iter().any(|(name, _)| name == "CA"));
+    true
+}
+
+pub(super) fn seeds() -> Vec<Vec<u8>> {
+    let certificates = [CA, CLUSTER, LEAF, RSA_CA].map(signed_part);
+    let seeds = Vec::from_iter(certificates.into_iter().chain([CRL, CSR]).map(<[u8]>::to_vec));
+    assert!(seeds.iter().all(|seed| parse(seed)));
+    seeds
+}
+
+/// The first element of a certificate that is longer than 255 bytes.
+fn signed_part(certificate: &[u8]) -> &[u8] {
+    let content = &certificate[4..];
+    match *content {
+        [0x30, 0x81, length, ..] => &content[..3 + usize::from(length)],
+        [0x30, 0x82, high, low, ..] => &content[..4 + usize::from(u16::from_be_bytes([high, low]))],
+        _ => panic!("a fixed certificate is malformed"),
+    }
+}
