@@ -103,7 +103,9 @@ def approve(page):
     run_printed(page, "join approve", **ADMIN)
     until_hsms(client(), cluster["ClusterId"], 3)
     run_printed(page, "token-sign list", **ADMIN)
-    shell("openssl genrsa -out approver.key 2048; cloudhsm-cli quorum token-sign generate --service user --token request.token", **ADMIN)
+    shell("openssl genrsa -out approver.key 2048")
+    lines = f"'login --username admin --role admin --password {PASSWORD}' 'quorum token-sign generate --service user --token request.token'"
+    shell(f"printf '%s\\n' {lines} | cloudhsm-cli interactive", STRONGROOM_CONFIG=ADMIN["STRONGROOM_CONFIG"])
     assert len(run_printed(page, "pkeyutl")) == 344
     follow(page, "Strongroom")
     see(page, "Healthy: 1 HSM can fail")

@@ -286,7 +286,7 @@ with case("admin_needs_the_quorums"):
                           ("cluster", "cluster deletion-policy set --keep 7d")]:
         assert "Quorum approval is required" in ask(admin, line, error_code=1)
         ask(admin, f"{line} --approval {approvers.token(admin, service, 'admin', 'second')}")
-    refused("Add --approval FILE", *rescue(), "--label", "rotated")
+    refused("--request REASON, or --approval FILE", *rescue(), "--label", "rotated")
     waiting = subprocess.Popen([STRONGROOM, *rescue(), "--label", "rotated", "--approval", "rescue.token"], stderr=subprocess.PIPE, text=True)
     assert "Waiting up to" in waiting.stderr.readline() and not shown("rotated")
     approvers.sign(Path("rescue.token"), "admin", "second")

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use strongroom_tests::{Region, Scratch, message};
 
-use super::listed;
+use super::{Interactive, listed};
 use crate::cli::calling::{User, data, refusal, single};
 use crate::released::released_program;
 
@@ -65,7 +65,6 @@ fn auditor_reads_and_verifies_logs_and_can_do_nothing_else() {
         ("key list", REFUSAL),
         ("key generate-symmetric aes --label a --key-length-bytes 16", REFUSAL),
         ("user create --username eve --role auditor --password eve-password", REFUSAL),
-        ("quorum token-sign generate --service registration --token token", REFUSAL),
         (
             "user change-password --username admin --role admin --password taken-over",
             "only an admin",
@@ -74,6 +73,10 @@ fn auditor_reads_and_verifies_logs_and_can_do_nothing_else() {
         let output = refusal(&single(&region, &carol, command).dir(home.path()).output());
         assert!(output.contains(expected), "{command}: {output}");
     }
+    let token = home.file("token").display().to_string();
+    let generate = format!("quorum token-sign generate --service registration --token {token}");
+    let output = Interactive::begin(&region, &carol).refused(&generate);
+    assert!(output.contains(REFUSAL), "{output}");
 
     // The new password also ends the logins that the audit commands have left open.
     data(&region.admin(&format!("{change} third-password")).output());

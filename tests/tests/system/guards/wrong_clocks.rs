@@ -3,6 +3,8 @@
 use strongroom_tests::{AdjustableClock, LocalToken, Program, Region, Scratch, full, program};
 use strongroom_vault::limits::REMEMBERED_CLIENTS_MAX;
 
+use crate::auth::Interactive;
+use crate::cli::calling::User;
 use crate::doctor::has;
 use crate::released::released_program;
 
@@ -75,8 +77,9 @@ fn use_a_key_during_a_jump(region: &Region, clock: &AdjustableClock) {
         .ok();
     cli("key generate-symmetric aes --label payload --key-length-bytes 32").ok();
     cli("key set-policy --filter attr.label=rated --max-rate 1/2s").ok();
-    let token = region.admin("quorum token-sign generate --service registration --token");
-    token.arg(region.scratch.file("token")).ok();
+    let token = region.scratch.file("token").display().to_string();
+    Interactive::begin(region, &User::admin(region))
+        .run(&format!("quorum token-sign generate --service registration --token {token}"));
 
     clock.set_offset(JUMP_SECONDS);
     region.wait_until("a use", |_| clock.preload(use_key(region)).output().status.success());

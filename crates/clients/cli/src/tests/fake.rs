@@ -250,7 +250,7 @@ impl State {
             })),
             Operation::GenerateQuorumToken(_) => {
                 self.people = Some(operation);
-                let approval_data = vec![7; 80];
+                let approval_data = token_data();
                 Some(Outcome::QuorumToken(QuorumTokenReply { approval_data }))
             }
             Operation::TrustAnchors(_) | Operation::RegisterTrustAnchor(_) => {
@@ -467,4 +467,10 @@ pub(super) fn run_typing(
 /// The printed output of a line.
 pub(super) fn print(session: &mut Session, line: &str) -> String {
     output::render(&run_typing(session, line, &[]))
+}
+
+/// The approval data of every token that the fake generates.
+pub(super) fn token_data() -> Vec<u8> {
+    let about = (strongroom_vault::quorum::Service::User, 1, strongroom_vault::Handle(0));
+    strongroom_vault::quorum::approval_data(about, &[7; 16], "admin", 1).to_vec()
 }

@@ -5,7 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 use strongroom_wire::message::{KeyAccess, Operation, Role};
 
-use super::fake::{Fake, run_typing};
+use super::fake::{Fake, run_typing, token_data};
 use crate::commands::Session;
 use crate::grammar::Password;
 
@@ -100,7 +100,7 @@ fn a_token_is_written_signed_and_goes_with_the_command() {
     let mut file = folder.read("token");
     assert_eq!(file["version"], "2.0");
     assert_eq!(file["signatures"], json!([]));
-    assert_eq!(file["approval_data"], BASE64_STANDARD.encode([7; 80]));
+    assert_eq!(file["approval_data"], BASE64_STANDARD.encode(token_data()));
     assert_eq!(BASE64_STANDARD.decode(file["token"].as_str().unwrap()).unwrap().len(), 32);
     file["signatures"] = json!([
         { "username": "admin", "role": "admin", "signature": "AQID" },
@@ -110,7 +110,7 @@ fn a_token_is_written_signed_and_goes_with_the_command() {
     let create = "user create --username alice --role crypto-user --password password";
     good(&mut session, &format!("{create} --approval {token}"));
     let options = fake.0.borrow().options.clone();
-    assert_eq!(options.approvals[0].approval_data, [7; 80]);
+    assert_eq!(options.approvals[0].approval_data, token_data());
     let signed: Vec<_> =
         options.approvals[0].signatures.iter().map(|s| (&*s.user, s.signature.clone())).collect();
     assert_eq!(signed, [("admin", vec![1, 2, 3]), ("ada", vec![4, 5, 6])]);
@@ -159,7 +159,7 @@ fn a_second_factor_is_registered_and_logs_in_by_a_file_that_is_signed_meanwhile(
     std::fs::write(folder.0.join("key"), SPKI).unwrap();
     let (token, key) = (folder.path("token"), folder.path("key"));
     // The signed file comes from elsewhere: the token is as the fake gives it.
-    let hash = strongroom_crypto::Hash::Sha256.digest(&[7; 80]);
+    let hash = strongroom_crypto::Hash::Sha256.digest(&token_data());
     let signed = |unsigned: &[u8]| {
         json!({ "version": "2.0", "tokens": [
             { "unsigned": BASE64_STANDARD.encode(unsigned), "signed": "AQID" }
@@ -175,7 +175,7 @@ fn a_second_factor_is_registered_and_logs_in_by_a_file_that_is_signed_meanwhile(
     assert_eq!(folder.read("token")["tokens"][0]["signed"], "");
     match fake.0.borrow().people.as_ref() {
         Some(Operation::ChangeMfa(change)) => {
-            assert_eq!(change.key.as_ref().unwrap().approval_data, [7; 80]);
+            assert_eq!(change.key.as_ref().unwrap().approval_data, token_data());
             assert_eq!((change.role(), change.password.len()), (Role::CryptoUser, 0));
         }
         other => panic!("{other:?}"),
