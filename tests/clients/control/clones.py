@@ -4,6 +4,7 @@
 from region import *
 
 from approvals import Approvers, ask
+from polling import poll
 
 write_region_file(backups={"fleet": os.path.join(DIR, "fleet")})
 os.environ.update(AWS_ACCESS_KEY_ID=KEYS["admin"][0], AWS_SECRET_ACCESS_KEY=KEYS["admin"][1])
@@ -43,6 +44,21 @@ def replicate_under_quorum(session):
         assert "source cluster with --approval" in ask(session, command, error_code=1)
         source, destination = (approvers.token(session, "user", *admins, options=f"--cluster-id {it}") for it in [old, new])
         ask(session, f"{command} --approval {source} --destination-approval {destination}")
+    replicate_on_request(session, approvers, admins)
+
+
+def replicate_on_request(session, approvers, admins):
+    """The command files a request in each cluster, and waits for both."""
+    run(old, "key", "generate-symmetric", "aes", "--label", "asked", "--key-length-bytes", "32", who=zoe)
+    print(f"key replicate --filter attr.label=asked --source-cluster-id {old} --destination-cluster-id {new} --request move --wait",
+          file=session.stdin, flush=True)
+    for cluster, words in [(old, "EXPORTS secret key"), (new, "takes in keys")]:
+        [request] = poll(lambda: run(cluster, "quorum", "request", "list", who=ADMIN)["requests"], 60)
+        assert words in request["action"], request
+        for name in admins:
+            run(cluster, "quorum", "request", "approve", str(request["id"]), "--sign-with", str(approvers.key(name)),
+                "--expect", request["hash"], who=(f"{name}:admin-password", "admin"))
+    assert ask(session, "")["key"]["attributes"]["label"] == "asked"
 
 
 control = Control()
@@ -94,7 +110,11 @@ try:
     with subprocess.Popen([STRONGROOM, "cloudhsm-cli", "interactive", "--cluster-id", old], text=True,
                           env={**os.environ, "STRONGROOM_CONFIG": os.path.join(DIR, "client.json")},
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE) as interactive:
-        replicate_under_quorum(interactive)
+        try:
+            replicate_under_quorum(interactive)
+        finally:
+            # After a failure it may still wait for approvals.
+            interactive.kill()
     control.stop()
 finally:
     control.kill()

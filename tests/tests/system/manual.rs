@@ -9,6 +9,7 @@ use crate::control::python;
 const ON_THE_API: [&str; 4] = ["control", "events", "hosts", "region-backups"];
 const ON_CLUSTERS: [&str; 8] =
     ["audit", "backups", "cluster", "deleted-keys", "ownership", "recovery", "seal", "up"];
+const ON_APPROVALS: [&str; 2] = ["approvals", "root-key"];
 
 /// The runner; its further arguments name the pages.
 pub(crate) fn pages(scratch: &Scratch) -> Program {
@@ -61,6 +62,12 @@ fn the_commands_of_the_page_on_programs_work() {
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
+fn the_commands_of_the_pages_on_approvals_work() {
+    pages(&Scratch::new("pages")).args(ON_APPROVALS).ok();
+}
+
+#[test]
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn the_commands_of_the_page_on_importing_work() {
     pages(&Scratch::new("pages")).arg("import").ok();
@@ -103,6 +110,7 @@ fn the_commands_of_all_other_pages_work() {
         ])
         .args(ON_THE_API)
         .args(ON_CLUSTERS)
+        .args(ON_APPROVALS)
         .args(crate::kms::PAGES)
         .env("S3", strongroom_tests::moto_server())
         .ok();

@@ -5,7 +5,7 @@ use std::path::Path;
 
 pub(crate) use strongroom_tests::servers_python as python;
 use strongroom_tests::{
-    Program, Scratch, clock_library, conda, moto_server, program, servers_script,
+    Program, Scratch, clock_library, conda, debian_file, moto_server, program, servers_script,
 };
 
 use crate::released::{RELEASES, released_program};
@@ -185,6 +185,13 @@ fn commands_name_a_childs_panic_and_its_log() {
 #[test]
 fn deleted_keys_come_back_and_keys_get_a_new_owner() {
     run("deletions");
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn programs_wait_for_quorum_requests_through_failures() {
+    let softhsm2 = debian_file("/usr/lib/softhsm/libsofthsm2.so");
+    run_with("quorum_requests", |script| script.env("SOFTHSM2_MODULE", softhsm2));
 }
 
 #[test]

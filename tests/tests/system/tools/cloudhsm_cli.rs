@@ -4,12 +4,14 @@ use serde_json::Value;
 use strongroom_tests::{Program, Region, message, program};
 
 use super::coverage::Typed;
-use super::governing;
 use super::shape::assert_shape;
+use super::{approvals, governing};
+use crate::auth::Interactive;
+use crate::cli::calling::User;
 
 static TYPED: Typed = Typed::none();
 /// Commands that other tests run, because they need two clusters, a second factor, or a session that goes on.
-const ELSEWHERE: [(&str, &str); 18] = [
+const ELSEWHERE: [(&str, &str); 17] = [
     ("user issuer set", "system/auth/workload_programs.rs"),
     ("user issuer list", "system/auth/workload_programs.rs"),
     ("user issuer remove", "system/auth/workload_programs.rs"),
@@ -26,19 +28,18 @@ const ELSEWHERE: [(&str, &str); 18] = [
     ("key replicate", "../clients/control/clones.py"),
     ("login mfa-token-sign", "system/auth/mfa.rs"),
     ("user change-mfa token-sign", "system/auth/mfa.rs"),
-    ("user change-quorum token-sign register", "system/auth/mod.rs"),
     ("user replicate", "../clients/control/clones.py"),
 ];
 
 /// A crypto user's or an admin's commands on one cluster.
 pub(crate) struct Cli<'a> {
     pub(crate) region: &'a Region,
-    role: &'static str,
+    pub(crate) role: &'static str,
     pub(crate) pin: String,
 }
 
 impl Cli<'_> {
-    fn program(&self, line: &str) -> Program {
+    pub(crate) fn program(&self, line: &str) -> Program {
         TYPED.note(line);
         // Quotes keep blanks together, as in a shell.
         let words = line.split('\'').enumerate().flat_map(|(number, part)| match number % 2 {
@@ -50,6 +51,12 @@ impl Cli<'_> {
             .env("CLOUDHSM_ROLE", self.role)
             .env("CLOUDHSM_PIN", &self.pin)
             .args(words)
+    }
+
+    /// An interactive session of this user.
+    pub(crate) fn session(&self) -> Interactive {
+        let (name, password) = self.pin.split_once(':').expect("user:password");
+        Interactive::begin(self.region, &User::new(name, self.role, password))
     }
 
     /// The data of a command that succeeds.
@@ -87,6 +94,7 @@ fn each_command_prints_what_the_guide_shows() {
     governing::users(&user, &admin);
     governing::deletions(&user, &admin);
     governing::quorum(&user, &admin);
+    approvals::tokens_and_requests(&user, &admin);
     governing::cluster(&admin);
     TYPED.is_all_of("cloudhsm-cli-commands.md", "## ", &ELSEWHERE);
 }

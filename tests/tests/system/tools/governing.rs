@@ -84,12 +84,19 @@ pub(crate) fn quorum(user: &Cli, admin: &Cli) {
         serde_json::from_slice(&std::fs::read(&token).expect("a file")).expect("JSON")
     };
     let path = r#"{"path": "<text>"}"#;
-    assert_shape(&admin.run(&generate("--service user")), path);
+    let single = admin.fails(&generate("--service user"));
+    assert!(single.contains("`interactive`") && !token.exists(), "{single}");
+    let mut session = admin.session();
+    assert_shape(&session.run(&generate("--service user")), path);
     assert_shape(
         &written(),
-        r#"{"version": "2.0", "approval_data": "<base64>", "token": "<base64>", "signatures": []}"#,
+        r#"{
+          "version": "2.0", "service": "user",
+          "approval_data": "<base64>", "token": "<base64>", "signatures": []
+        }"#,
     );
-    assert_shape(&admin.run(&generate("--service registration")), path);
+    assert_shape(&session.run(&generate("--service registration")), path);
+    session.run("logout");
     assert_shape(
         &written(),
         r#"{"version": "2.0", "tokens": [
@@ -98,7 +105,9 @@ pub(crate) fn quorum(user: &Cli, admin: &Cli) {
     );
     user.run("key generate-symmetric aes --label agreed --key-length-bytes 16");
     let usage = generate("--service key-usage --filter attr.label=agreed");
-    assert_shape(&user.run(&usage), path);
+    let mut session = user.session();
+    assert_shape(&session.run(&usage), path);
+    session.run("logout");
     assert_shape(
         &written(),
         r#"{

@@ -5,9 +5,11 @@
 //! - `coverage`: that no command of the manual is left out.
 //! - `cloudhsm_cli`: keys, signatures, wrapping.
 //! - `governing`: users, quorum and the cluster by the same tool.
+//! - `approvals`: quorum requests, and the signing of tokens.
 //! - `key_mgmt_util`: keys through `key_mgmt_util`.
 //! - `mgmt_util`: users, servers and keys through `cloudhsm_mgmt_util`.
 
+mod approvals;
 mod cloudhsm_cli;
 mod coverage;
 mod governing;

@@ -177,6 +177,45 @@ fn a_fault_names_the_file_and_the_key() {
     assert!(why.contains("cluster_key: must be a SHA-256"), "{why}");
 }
 
+fn with_approval_wait(value: &str) -> String {
+    format!(r#"{{"local": {{"dir": "/hsm"}}, "approval_wait": {value}}}"#)
+}
+
+#[test]
+fn approval_wait_is_a_period_of_up_to_30_days() {
+    assert_eq!(parse(CLOUDHSM).unwrap().approval_wait, None);
+    for (text, seconds) in
+        [("90s", Some(90)), ("10m", Some(600)), ("30d", Some(30 * 86_400)), ("none", None)]
+    {
+        let config = parse(&with_approval_wait(&format!("{text:?}"))).unwrap();
+        assert_eq!(config.approval_wait, seconds.map(Duration::from_secs), "{text}");
+        assert!(config.ignored.is_empty(), "{:?}", config.ignored);
+    }
+    for value in [r#""31d""#, r#""soon""#, r#""-1s""#, r#""""#, "600", "true"] {
+        let message = fault(&with_approval_wait(value));
+        assert!(message.contains("approval_wait") && message.contains("30 days"), "{message}");
+    }
+}
+
+#[test]
+fn approval_wait_variable_overrides_the_file() {
+    let folder = Folder::new();
+    let path = folder.write("client.json", &with_approval_wait(r#""10m""#));
+    let load = |variable: Option<&str>| {
+        let environment = Environment {
+            config: Some(path.clone()),
+            approval_wait: variable.map(str::to_owned),
+            ..Environment::default()
+        };
+        Config::load_from(&environment).map(|config| config.approval_wait)
+    };
+    assert_eq!(load(None).unwrap(), Some(Duration::from_secs(600)));
+    assert_eq!(load(Some("1h")).unwrap(), Some(Duration::from_secs(3600)));
+    assert_eq!(load(Some("none")).unwrap(), None);
+    let message = load(Some("soon")).unwrap_err().to_string();
+    assert!(message.contains(r#"STRONGROOM_APPROVAL_WAIT is "soon""#), "{message}");
+}
+
 #[test]
 fn the_first_place_that_has_a_configuration_counts() {
     let folder = Folder::new();

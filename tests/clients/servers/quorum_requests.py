@@ -1,0 +1,361 @@
+"""Unchanged programs wait for quorum requests on three servers, through failures, and approvers see what they sign.
+
+Alice's key is a file. Bob and Carol have RSA keys in the real SoftHSM2, and Carol's asks for the PIN with each signature.
+"""
+
+import hashlib
+import json
+import os
+import re
+import subprocess
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec, padding
+from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import load_pem_public_key
+from harness import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, STRONGROOM, USER_PIN, Server, assert_healthy, attempt, labels, make_key,
+                     problems, refused, status, strongroom, wait_for)
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from cases import case, finish  # noqa: E402
+
+HERE = Path(__file__).resolve().parent
+SOFTHSM2 = os.environ["SOFTHSM2_MODULE"]
+PINS = {"admin": ADMIN_PIN, "admin2": "admin2:test-password", "owner": USER_PIN,
+        **{name: f"{name}:test-password" for name in ["alice", "bob", "carol"]}}
+KEYS = {**{name: f"{name}.key" for name in ["admin", "admin2", "alice"]},
+        **{name: f"pkcs11:token=card;object={name}?module-path={SOFTHSM2}&pin-source={os.path.abspath('pin')}" for name in ["bob", "carol"]}}
+APPROVERS = "--approvers alice bob carol"
+ROOT_KEY = "pkcs11:object=root;type=private"
+SIGN = "crypto sign ecdsa --key-filter attr.label=root --hash-function sha256 --data YWJj --request test"
+METRIC = "strongroom_hsm_quorum_requests_waiting"
+
+
+def login(name):
+    return {"CLOUDHSM_ROLE": "admin" if name.startswith("admin") else "crypto-user", "CLOUDHSM_PIN": PINS[name]}
+
+
+def run(line, name="owner"):
+    return json.loads(strongroom("cloudhsm-cli", *line.split(), env=login(name)))["data"]
+
+
+def fails(words, line, name="owner"):
+    return json.loads(refused(words, "cloudhsm-cli", *line.split(), env=login(name)))["data"]
+
+
+def tool(line):
+    ran = subprocess.run(line.split(), stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    assert ran.returncode == 0, (line, ran.stdout, ran.stderr)
+    return ran.stdout + ran.stderr
+
+
+def requests(name="owner"):
+    return run("quorum request list", name)["requests"]
+
+
+def file_request(line, name="owner"):
+    return int(re.match(r"request (\d+)", fails("needs 2 approvals", line, name))[1])
+
+
+def approve(number, *names):
+    """Returns what the last of these approvers was shown."""
+    digest = run(f"quorum request show {number}", names[0])["hash"]
+    for name in names:
+        ran = attempt("cloudhsm-cli", "quorum", "request", "approve", number, "--sign-with", KEYS[name], "--expect", digest, env=login(name))
+        assert ran.returncode == 0, (name, ran.stdout, ran.stderr)
+    return ran.stderr
+
+
+class Program:
+    """A running program of the key's owner."""
+
+    def __init__(self, process, log):
+        self.process, self.log = process, log
+
+    def filed(self):
+        return [int(it) for it in re.findall(r"request (\d+) needs 2 approvals", self.log.read_text())]
+
+    def request(self):
+        """Waits until the program logs its request's number."""
+        wait_for("a request is filed", lambda: self.filed() or self.process.poll() is not None, 30)
+        assert self.filed(), (self.process.stdout.read(), self.log.read_text())
+        return self.filed()[0]
+
+    def ask(self, line):
+        print(line, file=self.process.stdin, flush=True)
+        return self.process.stdout.readline().split()
+
+    def output(self, last_input=""):
+        """The words that it prints until it succeeds."""
+        output = self.process.communicate(last_input, timeout=30)[0]
+        assert self.process.returncode == 0, (output, self.log.read_text())
+        return output.split()
+
+
+@contextmanager
+def started(*command, wait="5m", **variables):
+    env = {**os.environ, **login("owner"), **({"STRONGROOM_APPROVAL_WAIT": wait} if wait else {}), **variables}
+    log = Path("program.log")
+    with log.open("w") as errors:
+        process = subprocess.Popen(command, env=env, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors)
+    try:
+        yield Program(process, log)
+    finally:
+        process.kill()
+        process.wait()
+        for request in requests():
+            run(f"quorum request cancel {request['id']}")
+
+
+def pkcs11_program(*arguments, **options):
+    return started(sys.executable, HERE / "waiting_program.py", MODULE, *arguments, **options)
+
+
+def run_approved(*command, **variables):
+    """Runs a program that needs exactly one request. Returns what the approvers saw, and the program's output."""
+    with started(*command, **variables) as program:
+        shown = approve(program.request(), "alice", "bob")
+        output = program.output()
+        assert len(program.filed()) == 1 and not requests(), program.log.read_text()
+    return shown, output
+
+
+def openssl(line):
+    return run_approved("openssl", *line.split(), OPENSSL_CONF="openssl.cnf")[0]
+
+
+def public_key(label):
+    return load_pem_public_key(Path(f"{label}.pub").read_bytes())
+
+
+def assert_signed(label, code, signature):
+    assert code == "CKR_OK"
+    public_key(label).verify(encode_dss_signature(int(signature[:64], 16), int(signature[64:], 16)), b"message", ec.ECDSA(SHA256()))
+
+
+def records_of(number):
+    """The commands of a request's successful audit records, each with its approvers."""
+    records = map(json.loads, strongroom("audit", "query", "--dir", "prod", env=login("admin")).splitlines())
+    return [(it["command"], it.get("approvers")) for it in records if it.get("request") == number and it["result"] == "0x0"]
+
+
+def wait_for_records(number, *expected):
+    wait_for(f"the audit log has {expected[-1]}", lambda: expected[-1] in records_of(number), 30)
+    assert (found := records_of(number)) == [("file-request", None), *expected], found
+
+
+def report():
+    strongroom("audit", "export", "--archive", "archive", "--dir", "prod", env=login("admin"))
+    return attempt("report", "archive", "--dir", "prod", "--json").stdout
+
+
+def assert_waiting(count):
+    wait_for(f"{count} requests wait", lambda: all(it.metric(METRIC) == count for it in servers), 30)
+    assert status("prod")["waiting-quorum-requests"] == count
+    text = attempt("status", "--dir", "prod").stdout
+    assert re.findall(r"quorum requests that wait: (\d+)", text) == ([str(count)] if count else []), text
+
+
+def back_up(name):
+    strongroom("backup", "create", "--dir", "prod")
+    strongroom("backup", "fetch", "--dir", "prod", "--out", name)
+
+
+def make_approvers():
+    Path("tokens").mkdir()
+    Path("pin").write_text("123456\n")
+    Path("softhsm2.conf").write_text(f"directories.tokendir = {os.path.abspath('tokens')}\n")
+    card = f"pkcs11-tool --module {SOFTHSM2}"
+    tool(f"{card} --init-token --label card --so-pin 87654321 --init-pin --login --pin 123456")
+    generate = f"{card} --token-label card --login --pin 123456 --keypairgen --key-type rsa:2048"
+    tool(f"{generate} --label bob --id 01")
+    assert "always authenticate" in tool(f"{generate} --label carol --id 02 --always-auth")
+    for name, key in KEYS.items():
+        if name != "admin":
+            run(f"user create --username {name} --role {login(name)['CLOUDHSM_ROLE']} --password test-password", "admin")
+        if key.endswith(".key"):
+            tool(f"openssl genpkey -algorithm ed25519 -out {key}")
+        run(f"user change-quorum token-sign register --sign-with {key}", name)
+
+
+def make_keys():
+    curve, quorum = "ec --curve prime256v1", f"{APPROVERS} --use-private-key-quorum-value 2"
+    for label, kind, options in [("free", curve, "sign=true"), ("root", curve, f"sign=true {quorum}"),
+                                 ("rsa", "rsa --modulus-size-bits 2048 --public-exponent 65537", f"decrypt=true {quorum}")]:
+        run(f"key generate-asymmetric-pair {kind} --public-label {label}-public --private-label {label} --private-attributes {options}")
+        run(f"key generate-file --encoding pem --path {label}.pub --filter attr.label={label}-public")
+    run(f"key generate-symmetric aes --label payload --key-length-bytes 16 {APPROVERS} --manage-key-quorum-value 2 --use-key-quorum-value 2")
+    run("key generate-symmetric aes --label wrapping --key-length-bytes 32 --attributes wrap=true")
+
+
+servers = [Server("--backup-to", "backups") for _ in range(3)]
+strongroom("init", *servers, "--dir", "prod", *INIT, "--kit", "kit")
+os.environ.update(STRONGROOM_CONFIG=os.path.abspath("prod/client.json"), SOFTHSM2_CONF=os.path.abspath("softhsm2.conf"))
+Path("openssl.cnf").write_text(
+    "openssl_conf = init\n[init]\nproviders = all\n[all]\ndefault = default_provider\nstrongroom = ours\n"
+    f"[default_provider]\nactivate = 1\n[ours]\nactivate = 1\nmodule = {MODULE.with_name('libstrongroom_ossl.so')}\n"
+    "[req]\ndistinguished_name = name\n[name]\n"
+    f"[ca]\ndefault_ca = root\n[root]\ncertificate = root.crt\nprivate_key = {ROOT_KEY}\ndatabase = index.txt\ncrlnumber = crlnumber\n"
+    "default_md = sha256\n")
+make_approvers()
+
+with case("no_warning_without_a_quorum"):
+    assert not problems("prod", "quorum-tokens") and "quorum requests are not enforced" in report()
+    assert_waiting(0)
+
+make_keys()
+
+with case("call_fails_at_once_without_the_setting"):
+    with pkcs11_program("sign", wait=None) as program:
+        assert program.output() == ["CKR_KEY_FUNCTION_NOT_PERMITTED"]
+        assert "approval_wait" in program.log.read_text() and not requests()
+
+with case("waiting_call_survives_the_loss_of_each_hsm"):
+    with pkcs11_program("sign") as program:
+        signed = program.request()
+        assert_waiting(1)
+        assert_signed("free", *program.ask("sign"))
+        approve(signed, "alice")
+        # The program uses one of these, and the first is the leader.
+        leader = next(hsm["server"] for hsm in status("prod")["hsms"] if hsm["role"] == "leader")
+        *restarted, last = sorted(servers, key=lambda it: str(it) != leader)
+        for server in restarted:
+            server.kill()
+            assert_signed("free", *program.ask("sign"))
+            server.start()
+            assert_healthy("prod", servers)
+        last.kill()
+        try:
+            assert_signed("free", *program.ask("sign"))
+            approve(signed, "carol")
+            assert_signed("root", *program.output())
+            assert program.filed() == [signed]
+        finally:
+            last.start()
+    assert_healthy("prod", servers)
+    assert_waiting(0)
+    wait_for_records(signed, ("approve-request", ["alice"]), ("approve-request", ["carol"]), ("use-key", ["alice", "carol"]))
+
+with case("logout_ends_a_wait"):
+    with pkcs11_program("sign") as program:
+        number = program.request()
+        assert (codes := sorted(program.output("logout\n"))) == ["CKR_OK", "CKR_USER_NOT_LOGGED_IN"], codes
+    wait_for_records(number, ("cancel-request", None))
+
+with case("denial_rejects_the_call"):
+    with pkcs11_program("sign") as program:
+        number = program.request()
+        run(f"quorum request deny {number}", "bob")
+        assert program.output() == ["CKR_FUNCTION_REJECTED"] and "bob has denied" in program.log.read_text()
+    wait_for_records(number, ("deny-request", None), ("cancel-request", None))
+
+with case("call_times_out_and_its_request_expires"):
+    with pkcs11_program("sign", wait="2s") as program:
+        number = program.request()
+        assert program.output() == ["CKR_KEY_FUNCTION_NOT_PERMITTED"] and "not approved in time" in program.log.read_text()
+        wait_for_records(number, ("expire-request", None))
+        assert not requests()
+
+with case("length_query_of_a_wrap_needs_no_second_request"):
+    shown, [first, second, wrapped] = run_approved(sys.executable, HERE / "waiting_program.py", MODULE, "wrap")
+    assert (first, second, len(bytes.fromhex(wrapped))) == ("CKR_OK", "CKR_OK", 24)
+    assert re.search(r'EXPORTS secret key \w+ "payload"', shown), shown
+
+with case("small_buffer_of_a_decryption_needs_no_second_request"):
+    ciphertext = public_key("rsa").encrypt(b"a secret", padding.PKCS1v15()).hex()
+    shown, output = run_approved(sys.executable, HERE / "waiting_program.py", MODULE, "decrypt", ciphertext)
+    assert output == ["CKR_BUFFER_TOO_SMALL", "CKR_OK", b"a secret".hex()] and "decrypts 256 bytes" in shown, (output, shown)
+
+with case("openssl_shows_a_csr_a_certificate_and_a_crl"):
+    shown = openssl(f"req -new -key {ROOT_KEY} -subj /CN=Root -out root.csr")
+    assert 'signs a CSR for "CN=Root"' in shown and x509.load_pem_x509_csr(Path("root.csr").read_bytes()).is_signature_valid, shown
+    shown = openssl(f"req -x509 -new -key {ROOT_KEY} -subj /CN=Root -addext basicConstraints=critical,CA:true -out root.crt")
+    assert 'signs a CA certificate for "CN=Root"' in shown, shown
+    Path("index.txt").write_text("R\t400101000000Z\t260101000000Z\t1234\tunknown\t/CN=lost\n")
+    Path("crlnumber").write_text("01\n")
+    shown = openssl("ca -gencrl -crldays 7 -out root.crl")
+    assert "signs a CRL" in shown and "CRL revoked: serial number 1234" in shown, shown
+    assert x509.load_pem_x509_crl(Path("root.crl").read_bytes()).is_signature_valid(public_key("root"))
+
+with case("certtool_shows_a_digest"):
+    Path("template").write_text('cn = "gnutls.example"\nexpiration_days = 30\n')
+    line = (f"certtool --provider {MODULE} --generate-certificate --load-ca-privkey {ROOT_KEY} --load-ca-certificate root.crt "
+            "--load-pubkey free.pub --template template --outfile leaf.crt")
+    shown, _ = run_approved(*line.split(), GNUTLS_PIN=USER_PIN)
+    tool("openssl verify -CAfile root.crt leaf.crt")
+    digest = hashlib.sha256(x509.load_pem_x509_certificate(Path("leaf.crt").read_bytes()).tbs_certificate_bytes).hexdigest()
+    assert f"digest: {digest}" in shown and "signs a digest of something that you can't see" in shown, shown
+
+with case("jce_shows_a_certificates_subject"):
+    tool("openssl req -x509 -new -key alice.key -subj /CN=java.example -addext basicConstraints=CA:false -config openssl.cnf -out java.crt")
+    shown, [signature] = run_approved("java", "-cp", MODULE.with_name("strongroom-jce.jar"), HERE / "SignCertificate.java", "java.crt")
+    assert 'signs a certificate for "CN=java.example"' in shown, shown
+    message = x509.load_pem_x509_certificate(Path("java.crt").read_bytes()).tbs_certificate_bytes
+    public_key("root").verify(bytes.fromhex(signature), message, ec.ECDSA(SHA256()))
+
+with case("approved_command_runs_once_when_started_twice"):
+    number = file_request(SIGN)
+    approve(number, "bob", "carol")
+    both = [subprocess.Popen([STRONGROOM, "cloudhsm-cli", *SIGN.split()], env={**os.environ, **login("owner")}, stdout=subprocess.PIPE)
+            for _ in range(2)]
+    answers = [json.loads(it.communicate()[0]) for it in both]
+    for request in requests():
+        run(f"quorum request cancel {request['id']}")
+        assert request["missing"] == 2
+    assert sorted(it["error_code"] for it in answers) == [0, 1], answers
+    wait_for_records(number, ("approve-request", ["bob"]), ("approve-request", ["carol"]), ("use-key", ["bob", "carol"]))
+
+with case("rescue_waits_for_its_request"):
+    make_key("prod", "lost")
+    back_up("older.backup")
+    run("cluster deletion-policy set --keep 0", "admin")
+    run("key delete --filter attr.label=lost")
+    for service in ["user", "quorum"]:
+        run(f"quorum token-sign set-quorum-value --service {service} --value 2", "admin")
+    rescue = "backup rescue older.backup --dir prod --kit kit --admin-password-file admin-password --yes --label lost"
+    with started(STRONGROOM, *rescue.split(), *KIT, "--request", "deleted by mistake", wait=None) as program:
+        number = program.request()
+        shown = approve(number, "admin2")
+        assert "deleted by mistake" in shown and '"lost"' in shown and "lost" not in labels("prod"), shown
+        approve(number, "admin")
+        program.output()
+    assert "lost" in labels("prod")
+
+with case("status_and_report_warn_until_requests_are_enforced"):
+    assert problems("prod", "quorum-tokens") and "quorum request enforce" in attempt("status", "--dir", "prod").stdout
+    assert "a quorum is set, and tokens are accepted" in report()
+    enforce = "quorum request enforce --request test"
+    approve(file_request(enforce, "admin"), "admin", "admin2")
+    run(enforce, "admin")
+    wait_for("the warning ends", lambda: not problems("prod", "quorum-tokens"), 30)
+    assert "quorum request enforce" not in attempt("status", "--dir", "prod").stdout
+    assert "quorum requests are enforced" in report()
+
+with case("restore_revives_no_request_and_no_signature"):
+    number = file_request(SIGN)
+    digest = run(f"quorum request show {number} --out old.json")["hash"]
+    for name in ["alice", "bob"]:
+        run(f"quorum request sign old.json --sign-with {KEYS[name]} --expect {digest}")
+    assert run("quorum request submit old.json")["status"] == "approved"
+    back_up("approved.backup")
+    for server in servers:
+        server.lose()
+    servers = [Server("--backup-to", "backups", address=it.address) for it in servers]
+    os.rename("prod", "lost")
+    strongroom("restore", "approved.backup", *servers, "--dir", "prod", "--kit", "kit", *OWNER, "--yes")
+    assert run("quorum request list") == {"requests": [], "requests-of-others": 0}
+    fails(f"request {number}", "quorum request submit old.json")
+    number, old = file_request(SIGN), json.loads(Path("old.json").read_text())
+    run(f"quorum request show {number} --out new.json")
+    new = json.loads(Path("new.json").read_text())
+    for words, edited in [("for another request", {**old, "id": number}), ("signature", {**new, "signatures": old["signatures"]})]:
+        Path("edited.json").write_text(json.dumps(edited))
+        fails(words, "quorum request submit edited.json")
+    assert [it["missing"] for it in requests()] == [2]
+    assert run("quorum token-sign list-quorum-values")["requests-enforced"]
+
+finish("quorum_requests")
