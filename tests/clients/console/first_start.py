@@ -102,11 +102,8 @@ def approve(page):
     add_hsm(page, ZONES[2], "0 of 1 approvals")
     run_printed(page, "join approve", **ADMIN)
     until_hsms(client(), cluster["ClusterId"], 3)
-    run_printed(page, "token-sign list", **ADMIN)
-    shell("openssl genrsa -out approver.key 2048")
-    lines = f"'login --username admin --role admin --password {PASSWORD}' 'quorum token-sign generate --service user --token request.token'"
-    shell(f"printf '%s\\n' {lines} | cloudhsm-cli interactive", STRONGROOM_CONFIG=ADMIN["STRONGROOM_CONFIG"])
-    assert len(run_printed(page, "pkeyutl")) == 344
+    assert '"requests": []' in run_printed(page, "request list", **ADMIN)
+    see(page, "quorum request approve 1 --sign-with approver.key")
     follow(page, "Strongroom")
     see(page, "Healthy: 1 HSM can fail")
 

@@ -199,7 +199,7 @@ Path("openssl.cnf").write_text(
     "openssl_conf = init\n[init]\nproviders = all\n[all]\ndefault = default_provider\nstrongroom = ours\n"
     f"[default_provider]\nactivate = 1\n[ours]\nactivate = 1\nmodule = {MODULE.with_name('libstrongroom_ossl.so')}\n"
     "[req]\ndistinguished_name = name\n[name]\n"
-    f"[ca]\ndefault_ca = root\n[root]\ncertificate = root.crt\nprivate_key = {ROOT_KEY}\ndatabase = index.txt\ncrlnumber = crlnumber\n"
+    f"[ca]\ndefault_ca = root\n[root]\ncertificate = root.crt\nprivate_key = {ROOT_KEY}\ndatabase = index.txt\n"
     "default_md = sha256\n")
 make_approvers()
 
@@ -276,7 +276,6 @@ with case("openssl_shows_a_csr_a_certificate_and_a_crl"):
     shown = openssl(f"req -x509 -new -key {ROOT_KEY} -subj /CN=Root -addext basicConstraints=critical,CA:true -out root.crt")
     assert 'signs a CA certificate for "CN=Root"' in shown, shown
     Path("index.txt").write_text("R\t400101000000Z\t260101000000Z\t1234\tunknown\t/CN=lost\n")
-    Path("crlnumber").write_text("01\n")
     shown = openssl("ca -gencrl -crldays 7 -out root.crl")
     assert "signs a CRL" in shown and "CRL revoked: serial number 1234" in shown, shown
     assert x509.load_pem_x509_crl(Path("root.crl").read_bytes()).is_signature_valid(public_key("root"))

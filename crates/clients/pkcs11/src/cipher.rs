@@ -141,6 +141,7 @@ impl CipherOperation {
 
     /// Takes a part; gives [`CipherOperation::update_length`] bytes.
     pub(crate) fn update(&mut self, session: &Session<'_>, input: &[u8]) -> Result<Wiped> {
+        self.approved_result = None;
         self.in_parts = true;
         let now = self.update_length(input.len());
         if now == 0 {

@@ -5,13 +5,16 @@
 use std::net::IpAddr;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use der::{Decode, Encode};
+use der::{AnyRef, Decode, Encode, Tag, Tagged};
 use strongroom_files::hex;
 use x509_cert::TbsCertificate;
 use x509_cert::crl::TbsCertList;
 use x509_cert::ext::Extension;
+use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAltName};
+use x509_cert::ext::pkix::{
+    BasicConstraints, CrlReason, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectAltName,
+};
 use x509_cert::request::CertReqInfo;
 use x509_cert::time::Time;
 
@@ -48,7 +51,10 @@ impl SignedContent {
         if let Some(certificate) = exact(der) {
             return Self::certificate(&certificate);
         }
-        exact(der).map(|list| Self::revocation_list(&list)).or_else(|| Self::request(&exact(der)?))
+        exact(der)
+            .or_else(|| exact(&with_version_1(der)?))
+            .map(|list| Self::revocation_list(&list))
+            .or_else(|| Self::request(&exact(der)?))
     }
 
     fn certificate(certificate: &TbsCertificate) -> Option<Self> {
@@ -142,8 +148,10 @@ impl SignedContent {
             "2.5.29.14" => ("subject key id", None),
             "2.5.29.35" => ("authority key id", None),
             "2.5.29.20" => ("CRL number", None),
-            "2.5.29.21" => ("reason", None),
-            "2.5.29.30" => ("name constraints", None),
+            "2.5.29.21" => ("reason", CrlReason::from_der(value).ok().map(|it| format!("{it:?}"))),
+            "2.5.29.30" => {
+                ("name constraints", NameConstraints::from_der(value).ok().map(name_constraints))
+            }
             "2.5.29.31" => ("CRL addresses", None),
             "2.5.29.32" => ("policies", None),
             "1.3.6.1.5.5.7.1.1" => ("issuer's addresses", None),
@@ -157,12 +165,27 @@ impl SignedContent {
     }
 }
 
+/// A CRL of version 1 omits its version, which the parser needs.
+fn with_version_1(der: &[u8]) -> Option<Vec<u8>> {
+    let fields = AnyRef::from_der(der).ok().filter(|list| list.tag() == Tag::Sequence)?.value();
+    AnyRef::new(Tag::Sequence, &[&[0x02, 0x01, 0x00], fields].concat()).ok()?.to_der().ok()
+}
+
 fn constraints(constraints: &BasicConstraints) -> String {
     match (constraints.ca, constraints.path_len_constraint) {
         (false, _) => "no".to_owned(),
         (true, None) => "YES, with any number of CAs below it".to_owned(),
         (true, Some(length)) => format!("YES, with up to {length} CAs below it"),
     }
+}
+
+fn name_constraints(
+    NameConstraints { permitted_subtrees, excluded_subtrees }: NameConstraints,
+) -> String {
+    let names = |subtrees: Option<Vec<GeneralSubtree>>| {
+        subtrees.map_or("not stated".to_owned(), |it| list(it, |it| general_name(it.base)))
+    };
+    format!("permitted: {}; excluded: {}", names(permitted_subtrees), names(excluded_subtrees))
 }
 
 fn purpose(id: ObjectIdentifier) -> String {

@@ -1,6 +1,6 @@
 # Two admins with quorum values of 2, and four crypto users. Each has registered NAME.key, except `admin`.
-as() { local role=crypto-user; [[ $1 != admin* ]] || role=admin; CLOUDHSM_ROLE=$role CLOUDHSM_PIN=$1:test-password "${@:2}"; }
-approve() { for name in "${@:2}"; do as $name cloudhsm-cli quorum request approve $1 --sign-with $name.key <<< yes; done; }
+as() { local role=crypto-user; [[ $1 != admin* ]] || role='admin'; CLOUDHSM_ROLE=$role CLOUDHSM_PIN=$1:test-password "${@:2}"; }
+approve() { for name in "${@:2}"; do as "$name" cloudhsm-cli quorum request approve "$1" --sign-with "$name".key <<< yes; done; }
 add_user admin2 admin
 for name in alice bob carol erin; do add_user $name; done
 for name in admin2 alice bob carol erin; do
@@ -21,8 +21,10 @@ as admin2 run | grep 'who gets a vote'
 as admin run <<< yes
 approve 1 admin2
 @ request show
-fails 'request 2 needs 2 approvals' as admin cloudhsm-cli user delete --username dana --role admin --request 'has left'
-as admin2 run
+fails 'request 2 needs 2 approvals' as admin cloudhsm-cli user delete --username dana --role admin --request 'has left' --request-expires 2h
+as admin2 run | jq -e '(.data.expires | fromdate) - now < 7300'
+echo key > other.key
+fails "is not a request's file" as admin2 cloudhsm-cli quorum request show 2 --out other.key
 @ request sign
 STRONGROOM_CONFIG=/nowhere run <<< yes
 @ request submit

@@ -14,9 +14,9 @@ means /usr/lib/strongroom "$ROOT/target/release"
 as() {
     local COMMAND="export HOME=$HOME/$1; $COMMAND"
     (
-        cd $1
+        cd "$1" || exit
         export CLOUDHSM_PIN=$1:test-password SOFTHSM2_CONF=$PWD/softhsm2.conf
-        [ $1 != ca ] || export OPENSSL_CONF=$PWD/cloudhsm.cnf
+        [ "$1" != ca ] || export OPENSSL_CONF=$PWD/cloudhsm.cnf
         run < <(printf '%s\n' "${@:2}")
     )
 }
@@ -25,10 +25,10 @@ start() { as ca 2> waiting.log & WAITING=$!; await "grep 'request $1 needs 2 app
 # approve NAME SECRET WORDS: the approver must see these words. The program ends after the second approval, and not before.
 approve() {
     kill -0 $WAITING
-    as $1 yes $2 > answer.json 2> shown.txt
+    as "$1" yes "$2" > answer.json 2> shown.txt
     cat shown.txt answer.json
     grep -F "$3" shown.txt
-    [ $(jq .data.missing answer.json) != 0 ] || wait $WAITING
+    [ "$(jq .data.missing answer.json)" != 0 ] || wait $WAITING
 }
 @ -out alice.key
 means '-aes256 -out' '-aes256 -pass stdin -out'
@@ -42,7 +42,7 @@ as bob secret-of-bob
 @ --keypairgen
 means '--login --keypairgen' '--login --pin 123456 --keypairgen'
 as carol
-@ register --sign-with 'pkcs11
+@ register --sign-with 'pkcs11:token=carol;object=approver?module-path=/usr/lib/opensc-pkcs11.so'
 as carol 123456
 @ generate-asymmetric-pair
 as ca | jq -e '.data.private_key["key-info"].approvers | length == 3'
@@ -56,7 +56,7 @@ approve bob secret-of-bob 'certificate CA: YES'
 start 2
 @ approve 2 --sign-with bob.key
 approve bob secret-of-bob 'ca signs a certificate for "CN=web.example"'
-@ approve 2 --sign-with 'pkcs11
+@ approve 2 --sign-with 'pkcs11:token=carol;object=approver?module-path=/usr/lib/opensc-pkcs11.so'
 approve carol 123456 'certificate purposes: TLS server'
 @ openssl verify
 as ca
@@ -66,5 +66,5 @@ as ca
 start 3
 @ approve 3 --sign-with alice.key
 approve alice secret-of-alice 'ca signs a certificate for "CN=mail.example"'
-@ approve 3 --sign-with 'pkcs11
+@ approve 3 --sign-with 'pkcs11:token=carol;object=approver?module-path=/usr/lib/opensc-pkcs11.so'
 approve carol 123456 'certificate CA: no'

@@ -32,6 +32,32 @@ pub(crate) fn small(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
     Ok(bytes)
 }
 
+/// Fails if a file can't be written. It leaves the file as it is, or absent.
+pub(super) fn check_writable(path: &Path) -> Result<()> {
+    let mut options = std::fs::File::options();
+    let checked = match options.write(true).create_new(true).open(path) {
+        Ok(_) => std::fs::remove_file(path),
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
+            match path.is_file() || path.is_dir() {
+                true => options.create_new(false).open(path).map(drop),
+                false => Ok(()),
+            }
+        }
+        Err(error) => Err(error),
+    };
+    checked.map_err(Error::file(path))
+}
+
+/// Keeps other commands from changing a file, until the result is dropped.
+pub(super) fn lock(path: &Path) -> Result<std::fs::File> {
+    // NFS locks only a file that is open for writing.
+    let writable = std::fs::File::options().read(true).write(path.is_file()).open(path);
+    let file = writable.or_else(|_| std::fs::File::open(path)).map_err(Error::file(path))?;
+    // A removable disk may have no locks, and has one user.
+    let _ = file.lock();
+    Ok(file)
+}
+
 /// A signature or a wrapped key, as bytes or in Base64.
 pub(crate) fn binary(path: &Path) -> Result<Vec<u8>> {
     Ok(read(path, pem::binary)?.to_vec())

@@ -56,15 +56,15 @@ fn key_use(operation: &Operation, key: &dyn Fn(u64) -> String, input: &str) -> O
             };
             let revealed = if *reveal { ", and gets the plaintext too" } else { "" };
             format!(
-                "encrypts {plaintext} with {} and the associated data 0x{}{revealed}",
+                "encrypts {plaintext} with {} and the associated data {}{revealed}",
                 key(*handle),
-                hex(aad)
+                bytes(aad)
             )
         }
         Operation::SaltedDecrypt(it) => format!(
-            "decrypts {input} with {} and the associated data 0x{}",
+            "decrypts {input} with {} and the associated data {}",
             key(it.handle),
-            hex(&it.aad)
+            bytes(&it.aad)
         ),
         Operation::WrapKey(it) => format!(
             "EXPORTS {}, encrypted {}. Whoever can decrypt that gets the key for good",
@@ -113,7 +113,11 @@ fn key_change(operation: &Operation, key: &dyn Fn(u64) -> String) -> Option<Stri
         |allowed| if allowed { ", even if another key has its label or id" } else { "" };
     Some(match operation {
         Operation::SetAttributes(it) => {
-            format!("sets {} on {}", template(&it.template), key(it.handle))
+            format!(
+                "sets {} on {}. Some attributes can't be changed back",
+                template(&it.template),
+                key(it.handle)
+            )
         }
         Operation::DestroyObject(it) => format!("DELETES {}", key(it.handle)),
         Operation::ShareKey(it) if it.share => {
@@ -147,7 +151,7 @@ fn key_change(operation: &Operation, key: &dyn Fn(u64) -> String) -> Option<Stri
                 (handle, true) => format!("all versions of {}", key(handle)),
             };
             format!(
-                "EXPORTS {what} to a clone with the cluster id {:?}. Whoever controls such a clone gets it",
+                "EXPORTS {what} to any clone whose HSMs have the cluster id {:?}, which a restored one keeps from its original. Whoever controls such a clone gets it",
                 it.cluster_id
             )
         }
@@ -244,7 +248,7 @@ fn user_change(operation: &Operation) -> Option<String> {
                 url => format!("the keys at {url:?} under {}", certificates(&it.jwks_ca)),
             };
             format!(
-                "trusts the issuer {:?} ({:?}, audience {:?}) with {keys}. Whoever holds those can log in as any user bound to it",
+                "trusts the issuer {:?} ({:?}, audience {:?}, where an empty one is the cluster's id) with {keys}. Whoever holds those can log in as any user bound to it",
                 it.name, it.url, it.audience
             )
         }
@@ -366,7 +370,15 @@ pub(super) fn quorum(service: QuorumService, handle: u64) -> String {
 
 /// What identifies a key, beyond the label that its owner has chosen.
 pub(super) fn key_facts(key: &RequestKey) -> String {
-    let mut facts = vec![format!("owned by {}", key.owner)];
+    let mut facts =
+        vec![format!("label {:?}, owned by {}", String::from_utf8_lossy(&key.label), key.owner)];
+    if key.version != 0 {
+        facts.push(format!(
+            "version {}{}",
+            key.version,
+            if key.is_replaced { ", not the newest" } else { "" }
+        ));
+    }
     facts.push(
         if key.is_local { "generated in the HSM" } else { "NOT generated in the HSM" }.to_owned(),
     );
@@ -430,27 +442,27 @@ fn mechanism_text(given: Option<&Mechanism>) -> String {
             format!("{} and a salt of {} bytes", mechanism_name(it.hash), it.salt_length)
         }
         Some(Parameter::Oaep(it)) => {
-            format!("{} and the label 0x{}", mechanism_name(it.hash), hex(&it.label))
+            format!("{} and the label {}", mechanism_name(it.hash), bytes(&it.label))
         }
-        Some(Parameter::Iv(iv)) => format!("the IV 0x{}", hex(iv)),
+        Some(Parameter::Iv(iv)) => format!("the IV {}", bytes(iv)),
         Some(Parameter::Gcm(it)) => {
             format!(
-                "the IV 0x{}, the associated data 0x{} and a tag of {} bits",
-                hex(&it.iv),
-                hex(&it.aad),
+                "the IV {}, the associated data {} and a tag of {} bits",
+                bytes(&it.iv),
+                bytes(&it.aad),
                 it.tag_bits
             )
         }
         Some(Parameter::Ecdh(it)) => {
             format!(
-                "the other side's public key 0x{}, KDF {:#x} and the shared data 0x{}",
+                "the other side's public key 0x{}, KDF {:#x} and the shared data {}",
                 hex(&it.public_data),
                 it.kdf,
-                hex(&it.shared_data)
+                bytes(&it.shared_data)
             )
         }
         Some(Parameter::Taproot(root)) => {
-            format!("a Taproot tweak with the Merkle root 0x{}", hex(root))
+            format!("a Taproot tweak with the Merkle root {}", bytes(root))
         }
         Some(other) => {
             let encoded = Mechanism { kind: 0, parameter: Some(other.clone()) }.encode_to_vec();
@@ -458,6 +470,10 @@ fn mechanism_text(given: Option<&Mechanism>) -> String {
         }
     };
     format!("{name} with {parameter}")
+}
+
+fn bytes(value: &[u8]) -> String {
+    if value.is_empty() { "(none)".to_owned() } else { format!("0x{}", hex(value)) }
 }
 
 fn mechanism_name(kind: u64) -> String {
@@ -496,11 +512,14 @@ fn rules(rules: &SetKeyRules) -> String {
     } = rules;
     let or_none = |name: &str, value: Option<u64>, show: fn(u64) -> String| {
         value.map(|value| {
-            format!("{name} {}", if value == 0 { "none".to_owned() } else { show(value) })
+            format!("{name} {}", if value == 0 { "REMOVED".to_owned() } else { show(value) })
         })
     };
     let or_all = |name: &str, items: Vec<String>| {
-        format!("{name} {}", if items.is_empty() { "all".to_owned() } else { items.join(" ") })
+        format!(
+            "{name} {}",
+            if items.is_empty() { "NO LONGER LIMITED".to_owned() } else { items.join(" ") }
+        )
     };
     let changes = [
         mechanisms.as_ref().map(|it| {

@@ -1,5 +1,6 @@
 //! `quorum request …`, and a request's file.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -13,7 +14,7 @@ use strongroom_wire::message::{
 
 use super::review::Review;
 use super::signing_key::{SignaturePurpose, SigningKey};
-use super::{PasswordPrompt, Session, request_words};
+use super::{PasswordPrompt, Session, files, request_words};
 use crate::error::{Error, Result, bail, usage};
 use crate::grammar::{RequestCommand, ReviewArgs};
 use crate::times;
@@ -32,8 +33,7 @@ pub(super) fn run(
             let (review, mut shown) = described(&request)?;
             shown["details"] = Value::from_iter(review.lines());
             if let Some(path) = out {
-                RequestFile { id: *id, statement: request.statement, signatures: Vec::new() }
-                    .write(path)?;
+                export(path, *id, request.statement)?;
             }
             Ok(shown)
         }
@@ -47,7 +47,8 @@ pub(super) fn run(
         }
         RequestCommand::Sign { file, review } => sign_file(file, review, prompt),
         RequestCommand::Submit { file: path } => {
-            let RequestFile { id, statement, signatures } = RequestFile::read(path)?;
+            let RequestFile { id, statement, signatures } =
+                files::lock(path).and_then(|_lock| RequestFile::read(path))?;
             if signatures.is_empty() {
                 bail!("{} has no signature: run `quorum request sign` on it first", path.display());
             }
@@ -57,7 +58,23 @@ pub(super) fn run(
                     path.display()
                 );
             }
-            signatures.into_iter().try_for_each(|signature| session.approve_request(signature))?;
+            let (count, mut refused) = (signatures.len(), Vec::new());
+            for signature in signatures {
+                let key = request_words::fingerprint(&signature.public_key);
+                refused.extend(
+                    session
+                        .approve_request(signature)
+                        .err()
+                        .map(|error| format!("key {key}: {error}")),
+                );
+            }
+            if !refused.is_empty() {
+                bail!(
+                    "{} of {count} signatures were accepted. Refused: {}",
+                    count - refused.len(),
+                    refused.join("; ")
+                );
+            }
             progress_after(session, id)
         }
         RequestCommand::Deny { id } => {
@@ -72,6 +89,24 @@ pub(super) fn run(
             session.enforce_requests(EnforceRequests { enforced: !off })?;
             Ok(json!({ "enforced": !off }))
         }
+    }
+}
+
+/// Writes a request's file. It replaces no key that was named by a slip, and no signature.
+fn export(path: &Path, id: u32, statement: Vec<u8>) -> Result<()> {
+    let has_content = path.metadata().is_ok_and(|it| it.is_file() && it.len() > 0);
+    let _lock = has_content.then(|| files::lock(path)).transpose()?;
+    match has_content.then(|| RequestFile::read(path)) {
+        Some(Ok(earlier)) if earlier.statement == statement => Ok(()),
+        Some(Ok(earlier)) if !earlier.signatures.is_empty() => bail!(
+            "{} has signatures for request {}: remove it, or give --out another name",
+            path.display(),
+            earlier.id
+        ),
+        Some(Err(_)) => {
+            bail!("{} exists, and is not a request's file: give --out another name", path.display())
+        }
+        _ => RequestFile { id, statement, signatures: Vec::new() }.write(path),
     }
 }
 
@@ -136,7 +171,9 @@ fn progress(request: &RequestInfo) -> Value {
 fn progress_after(session: &mut Session, id: u32) -> Result<Value> {
     Ok(match find(session, id) {
         Ok(request) if request.denied_by.is_empty() && request.missing > 0 => {
-            json!({ "id": id, "status": "waiting", "missing": request.missing })
+            let approved_by =
+                BTreeSet::from_iter(request.quorums.iter().flat_map(|it| &it.approved_by));
+            json!({ "id": id, "status": "waiting", "missing": request.missing, "approved-by": approved_by })
         }
         Ok(request) if !request.denied_by.is_empty() => progress(&request),
         Ok(_) | Err(Error::Hsm { ckr: cryptoki_sys::CKR_FUNCTION_FAILED, .. }) => {
@@ -167,8 +204,14 @@ pub(super) fn sign_file(
     args: &ReviewArgs,
     prompt: &mut dyn PasswordPrompt,
 ) -> Result<Value> {
+    let shown = files::lock(path).and_then(|_lock| RequestFile::read(path))?;
+    let signed = sign(shown.id, &shown.statement, args, prompt)?;
+    // Another approver may have signed it meanwhile.
+    let _lock = files::lock(path)?;
     let mut file = RequestFile::read(path)?;
-    let signed = sign(file.id, &file.statement, args, prompt)?;
+    if file.statement != shown.statement {
+        bail!("{} has another request now: run the command again", path.display());
+    }
     file.signatures.retain(|other| other.public_key != signed.public_key);
     file.signatures.push(signed);
     file.write(path)?;

@@ -169,7 +169,10 @@ fn describe_input(
     if let Some(SignedContent { kind, fields }) = signed {
         let field =
             |wanted: &str| fields.iter().find(|(name, _)| name == wanted).map(|(_, value)| value);
-        let is_ca = fields.iter().any(|(name, value)| name == "CA" && value.starts_with("YES"));
+        let is_ca = fields.iter().any(|(name, value)| {
+            (name == "CA" && value.starts_with("YES"))
+                || (name == "key usage" && value.contains("KeyCertSign"))
+        });
         name = match field("subject") {
             Some(subject) => format!("a {}{kind} for {subject}", if is_ca { "CA " } else { "" }),
             None => format!("a {kind}"),

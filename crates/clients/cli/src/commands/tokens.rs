@@ -113,7 +113,7 @@ pub(super) fn sign(
     signing: &SigningArgs,
     prompt: &mut dyn PasswordPrompt,
 ) -> Result<Value> {
-    let (mut file, data) = read_token(path)?;
+    let (_, data) = super::files::lock(path).and_then(|_lock| read_token(path))?;
     let (service, key, user, seconds) =
         decode(&data).ok_or_else(|| wrong(path, "its approval_data is not a token"))?;
     let (role, power) = match service {
@@ -159,6 +159,12 @@ pub(super) fn sign(
         username.to_lowercase(),
         BASE64_STANDARD.encode(key.sign(SignaturePurpose::Token, &data)?),
     );
+    // Another approver may have signed it meanwhile.
+    let _lock = super::files::lock(path)?;
+    let (mut file, present) = read_token(path)?;
+    if present != data {
+        return Err(wrong(path, "it has another token now"));
+    }
     let signatures = file["signatures"]
         .as_array_mut()
         .ok_or_else(|| wrong(path, "it has no list of signatures"))?;

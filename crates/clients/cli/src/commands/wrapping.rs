@@ -40,6 +40,14 @@ pub(super) fn wrap(session: &mut Session, command: &WrapCommand) -> Result<Value
     };
     let payload = session.find_one(&args.payload_filter)?;
     let wrapping = session.find_one(&args.wrapping_filter)?;
+    if let Some(path) = args
+        .path
+        .as_ref()
+        .filter(|_| session.may_file_request() || !session.options.approvals.is_empty())
+    {
+        // The approvals would be spent on a result that can't be written.
+        files::check_writable(path)?;
+    }
     let wrapped = session.wrap(wrapping, mechanism, payload)?;
     let mut data = json!({
         "payload_key_reference": KeyAttributes::reference_of(payload),

@@ -192,12 +192,13 @@ pub(crate) enum RegisterCommand {
         /// Your private key: a file, encrypted or not, or 'pkcs11:token=LABEL;object=LABEL?module-path=/FILE'. RSA-2048 approves
         /// tokens and requests; P-256, P-384 and Ed25519 approve requests.
         #[arg(long, value_name = "KEY", conflicts_with_all = ["public_key", "signed_token"])]
+        #[arg(required_unless_present_any = ["public_key", "signed_token"])]
         sign_with: Option<String>,
         /// PEM file of the public key: RSA, 2048 bits.
-        #[arg(long, value_name = "FILE", required_unless_present = "sign_with")]
+        #[arg(long, value_name = "FILE", requires = "signed_token")]
         public_key: Option<PathBuf>,
         /// A registration token, signed with the key.
-        #[arg(long, value_name = "FILE", required_unless_present = "sign_with")]
+        #[arg(long, value_name = "FILE", requires = "public_key")]
         signed_token: Option<PathBuf>,
     },
 }

@@ -10,7 +10,7 @@ use strongroom_wire::message::{NamedApprover, RequestIntent};
 use super::{ApprovalArg, HexBytes};
 use crate::filter::FilterCriterion;
 
-/// `--request`, `--wait`, `--expires`
+/// `--request`, `--wait`, `--request-expires`
 #[derive(Args)]
 pub(crate) struct RequestArgs {
     /// If this needs a quorum: file a request with this reason, or run the one that is approved.
@@ -21,7 +21,7 @@ pub(crate) struct RequestArgs {
     wait: bool,
     /// How long a new request is valid, such as 2h or 7d (default 1d, at most 30d).
     #[arg(long, value_name = "DURATION", requires = "request", value_parser = lifetime)]
-    expires: Option<u32>,
+    request_expires: Option<u32>,
 }
 
 impl RequestArgs {
@@ -29,7 +29,7 @@ impl RequestArgs {
     pub(crate) fn options(&self) -> CallOptions {
         let intent = |reason| RequestIntent {
             reason,
-            lifetime_seconds: self.expires.unwrap_or(0),
+            lifetime_seconds: self.request_expires.unwrap_or(0),
             id: None,
         };
         let wait = self.wait.then_some(crate::commands::requests::print_waiting as fn(&str));
@@ -38,10 +38,10 @@ impl RequestArgs {
 }
 
 fn lifetime(text: &str) -> Result<u32, String> {
-    let seconds = u32::try_from(crate::times::period(text)?).ok();
+    let seconds = crate::times::period(text).ok().and_then(|seconds| u32::try_from(seconds).ok());
     seconds
         .filter(|it| (1..=REQUEST_SECONDS_MAX).contains(it))
-        .ok_or_else(|| "expected 1s to 30d".to_owned())
+        .ok_or_else(|| "expected a period of up to 30 days, such as 30m, 2h or 7d".to_owned())
 }
 
 /// `quorum request …`

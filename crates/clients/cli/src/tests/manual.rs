@@ -19,6 +19,7 @@ const CLI_HEAD: &str = "\
 Each command of `cloudhsm-cli`, in both modes: `cloudhsm-cli COMMAND …`, or `COMMAND …` in an interactive
 session. [cloudhsm-cli.md](../use/cloudhsm-cli.md) describes output, logins, filters and attributes. Options in square brackets
 are optional; `…` takes several values. Every command takes `--cluster-id CLUSTER_ID` and `--help`.
+`--request REASON` [asks a quorum for its approval](../use/approvals.md), and goes with `--wait` and `--request-expires DURATION`.
 
 ";
 
@@ -125,7 +126,8 @@ fn leaves(command: &Command, before: &str, text: &mut String) {
 
 /// Whether an option is the command's, and not every command's.
 fn own(argument: &Arg) -> bool {
-    !["help", "version", "cluster_id"].contains(&argument.get_id().as_str())
+    !["help", "version", "cluster_id", "wait", "request_expires"]
+        .contains(&argument.get_id().as_str())
 }
 
 fn section(command: &Command, name: &str, text: &mut String) {
@@ -140,6 +142,10 @@ fn section(command: &Command, name: &str, text: &mut String) {
         write!(text, "{space}{part}").expect("a string");
     }
     text.push_str("\n```\n\n");
+    // clap checks this only in a debug build.
+    let ids = std::collections::BTreeSet::from_iter(command.get_arguments().map(Arg::get_id));
+    assert_eq!(ids.len(), command.get_arguments().count(), "two options of `{name}` have one name");
+    let options = Vec::from_iter(options.into_iter().filter(|option| option.get_id() != "request"));
     if options.is_empty() {
         return;
     }
@@ -164,12 +170,8 @@ fn section(command: &Command, name: &str, text: &mut String) {
         };
         let long = sentence(&long.replace('\n', " ").replace('|', "\\|"));
         let short = option.get_short().map(|short| format!("`-{short}`, ")).unwrap_or_default();
-        writeln!(
-            text,
-            "| {short}`--{}` | {long}{values}{default} |",
-            option.get_long().unwrap_or_default()
-        )
-        .expect("a string");
+        writeln!(text, "| {short}`{}` | {long}{values}{default} |", option_name(option))
+            .expect("a string");
     }
     text.push('\n');
 }
@@ -179,11 +181,17 @@ fn sentence(text: &str) -> String {
     if text.ends_with(['.', ')']) { text.to_owned() } else { format!("{text}.") }
 }
 
+fn option_name(option: &Arg) -> String {
+    option
+        .get_long()
+        .map_or_else(|| option.get_id().as_str().to_uppercase(), |long| format!("--{long}"))
+}
+
 /// `--option VALUE`, in brackets if it may be left out.
 fn usage(command: &Command, option: &Arg) -> String {
     let long = option.get_long().unwrap_or_default();
-    let mut text = format!("--{long}");
-    if option.get_action().takes_values() {
+    let mut text = option_name(option);
+    if option.get_action().takes_values() && !option.is_positional() {
         let value = option.get_value_names().and_then(|names| names.first());
         let value = value.map_or_else(|| long.to_uppercase(), ToString::to_string);
         let many = option.get_num_args().is_some_and(|number| number.max_values() > 1);

@@ -101,7 +101,11 @@ pub fn read_private_key(path: &Path, password: Option<&[u8]>) -> Result<Option<K
     read?;
     match <[Key; 1]>::try_from(keys) {
         Ok([key]) => Ok(Some(key)),
-        Err(keys) => Err(format!("it must have one private key, and has {}", keys.len()).into()),
+        Err(keys) => Err(format!(
+            "it must have one private key, and has {}: a public key or a certificate can't sign",
+            keys.len()
+        )
+        .into()),
     }
 }
 

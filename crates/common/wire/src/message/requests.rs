@@ -116,6 +116,12 @@ pub struct RequestKey {
     /// CKA_LOCAL: the HSM has generated it.
     #[prost(bool, tag = "8")]
     pub is_local: bool,
+    /// Its version number; 0 if it was never rotated.
+    #[prost(uint32, tag = "9")]
+    pub version: u32,
+    /// Whether it has a newer version.
+    #[prost(bool, tag = "10")]
+    pub is_replaced: bool,
 }
 
 /// One quorum of a request.

@@ -20,7 +20,7 @@ pub(super) fn page(context: &RequestContext<'_>) -> Result<Page> {
             (banner(StatusLevel::Good, "No HSM waits to join", "A new HSM appears here if it needs the owner's or the admins' approval."))
         }
         @for card in cards { (card) }
-        (quorum_tokens())
+        (quorum_requests())
     };
     Ok(Page::live(NavigationItem::Approvals, "Approvals", body))
 }
@@ -102,21 +102,15 @@ fn by_owner(context: &RequestContext<'_>, cluster: &Cluster) -> Markup {
     }
 }
 
-fn quorum_tokens() -> Markup {
+fn quorum_requests() -> Markup {
     html! {
         section #quorum .card.stack {
-            h2 { "Quorum tokens" }
-            p { "With quorum authentication, several users sign a token before one of them acts. Log in as an \
-                HSM user to list the open tokens:" }
-            (commands(&["cloudhsm-cli quorum token-sign list"]))
-            p { "To approve a token file, sign it with your registered key:" }
-            (commands(&[
-                "jq -r .token request.token | base64 -d |",
-                "    openssl pkeyutl -sign -inkey approver.key -pkeyopt digest:sha256 | base64 -w0",
-            ]))
-            p.hint {
-                "The requester adds your signature to the file, and runs the command with " code { "--approval request.token" } "."
-            }
+            h2 { "Quorum requests" }
+            p { "Under a quorum, a command with " code { "--request REASON" } " waits until enough users have approved it. \
+                Log in as an HSM user to list the requests that you may approve:" }
+            (commands(&["cloudhsm-cli quorum request list"]))
+            p { "This shows what a request will do, and then signs it with your registered key:" }
+            (commands(&["cloudhsm-cli quorum request approve 1 --sign-with approver.key"]))
         }
     }
 }

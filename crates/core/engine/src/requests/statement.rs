@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 use strongroom_crypto::{Hash, Hasher};
+use strongroom_files::hex;
 use strongroom_pki::SignedContent;
 use strongroom_vault::guard::{AttackGuard, is_enforced};
 use strongroom_vault::requests::{QuorumScope, RequestTerms};
@@ -125,6 +126,17 @@ fn add_quorums(statement: &mut RequestStatement, state: &State, scopes: &BTreeSe
         {
             statement.keys.push(describe_key(state, key.0, object));
         }
+        let named = key_access(state, key).approvers;
+        if scopes.len() <= 2 && !named.is_empty() {
+            let named = named.iter().map(|it| {
+                format!("{} (key sha256:{})", it.user, hex(&Hash::Sha256.digest(&it.public_key)))
+            });
+            statement.details.push(format!(
+                "the approvers of key {:#018x} are {}",
+                key.0,
+                Vec::from_iter(named).join(", ")
+            ));
+        }
     }
 }
 
@@ -147,6 +159,20 @@ fn add_targets(
                 bail!("there is no binding {}: see `user binding list`", it.id);
             };
             statement.details.push(format!("it lets {:?} log in as {}", info.subject, info.user));
+            &[]
+        }
+        Operation::DestroyObject(_) => {
+            statement.details.push(
+                match state.keep_deleted_seconds().filter(|seconds| *seconds > 0) {
+                    Some(seconds) => format!(
+                        "for {} hours its owner can undelete it alone, with its quorum",
+                        seconds.div_ceil(3600)
+                    ),
+                    None => {
+                        "this cluster keeps no deleted keys, so the deletion is FINAL".to_owned()
+                    }
+                },
+            );
             &[]
         }
         Operation::SetApprovers(it) => {
@@ -198,7 +224,9 @@ fn approver_changes(state: &State, new: &SetApprovers) -> Vec<String> {
     changed.chain(removed.map(|it| format!("it removes the approver {}", it.user))).collect()
 }
 
-fn describe_key(state: &State, handle: u64, Object { owner, meta, .. }: &Object) -> RequestKey {
+fn describe_key(state: &State, handle: u64, object: &Object) -> RequestKey {
+    let (Object { owner, meta, .. }, version) =
+        (object, state.rules(object.handle).and_then(|rules| rules.version));
     RequestKey {
         handle,
         label: meta.label.clone(),
@@ -208,6 +236,8 @@ fn describe_key(state: &State, handle: u64, Object { owner, meta, .. }: &Object)
         public_key_sha256: Vec::new(),
         is_extractable: meta.flags.contains(AttributeFlags::EXTRACTABLE),
         is_local: meta.flags.contains(AttributeFlags::LOCAL),
+        version: version.map_or(0, |it| it.number),
+        is_replaced: version.is_some_and(|it| it.replaced),
     }
 }
 

@@ -147,7 +147,7 @@ impl State {
         // With a lower value for changes, fewer people could turn on a use that the other value does not guard.
         if !(2..=access.voters()).contains(manage_quorum) || *manage_quorum < access.use_quorum {
             return Err(bad(format!(
-                "a key with {} named approvers needs a quorum value of at least 2, and of at most their number",
+                "named approvers need a quorum value from 2 up to their number, here {}: see the option that ends in -quorum-value",
                 approvers.len()
             )));
         }
@@ -165,7 +165,7 @@ impl State {
     pub(super) fn check_not_named_approver(&self, user: &User) -> Result<(), Refusal> {
         let is_needed = |access: &KeyPermissions| {
             access.approvers.contains_key(&user.id)
-                && self.present_voters(access) <= access.highest_quorum()
+                && self.present_voters(access) == access.highest_quorum()
         };
         match self.accesses.iter().find(|(_, access)| is_needed(access)) {
             None => Ok(()),

@@ -6,6 +6,7 @@ use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::guard::{AttackGuard, is_enforced};
 use crate::level::HAS_QUORUM_REQUESTS;
+use crate::lifecycle::LifecycleCommand;
 use crate::limits::{
     REQUEST_APPROVALS_MAX, REQUEST_SCOPES_MAX, REQUESTS_MAX, REQUESTS_PER_USER_MAX,
     STATEMENT_BYTES_MAX,
@@ -14,7 +15,9 @@ use crate::quorum::Service;
 use crate::refusal::{failed, prohibited};
 use crate::requests::{self, QuorumRequest, QuorumScope, RequestCommand, RequestTerms};
 use crate::state::QuorumRecord;
-use crate::{Action, Command, Outcome, Principal, Refusal, Role, State, User, UserId};
+use crate::{
+    Action, Command, Handle, NamedApprovers, Outcome, Principal, Refusal, Role, State, User, UserId,
+};
 
 impl State {
     pub(super) fn execute_request_command(
@@ -221,23 +224,42 @@ impl State {
     /// The users whom a command would stop from denying requests. They can't deny its own request, or one person could
     /// block a quorum for good.
     pub fn users_removed_by(&self, command: &Command) -> BTreeSet<UserId> {
-        match command {
+        let named = |name: &str| self.user_by_name(name).map(|user| user.id);
+        let user = match command {
             Command::DeleteUser { name, .. }
             | Command::ChangePassword { name, .. }
-            | Command::ChangeSigner { name, .. }
-            | Command::ShareObject { name, share: false, .. } => {
-                self.user_by_name(name).map(|user| user.id).into_iter().collect()
+            | Command::RotatePassword { name, .. }
+            | Command::ChangeSigner { name, .. } => named(name),
+            Command::ShareObject { handle, name, share: false, .. }
+                if !self.has_named_approvers(*handle) =>
+            {
+                named(name)
             }
+            Command::Lifecycle(command) => match &**command {
+                LifecycleCommand::TransferAndDeleteUser { name, .. } => named(name),
+                LifecycleCommand::Transfer { keys, .. } => keys
+                    .first()
+                    .filter(|key| !self.has_named_approvers(**key))
+                    .and_then(|key| Some(self.object(*key)?.owner)),
+                _ => None,
+            },
             Command::Request(command) => match &**command {
                 RequestCommand::SetApprovers { key, approvers } => {
-                    let present =
-                        self.approvers(QuorumScope { service: Service::KeyManagement, key: *key });
-                    present.map(|user| user.id).filter(|id| !approvers.contains_key(id)).collect()
+                    return self.approvers_replaced_by(*key, approvers);
                 }
-                _ => BTreeSet::new(),
+                _ => None,
             },
-            _ => BTreeSet::new(),
-        }
+            _ => None,
+        };
+        user.into_iter().collect()
+    }
+
+    fn approvers_replaced_by(&self, key: Handle, new: &NamedApprovers) -> BTreeSet<UserId> {
+        let scope = QuorumScope { service: Service::KeyManagement, key };
+        let keeps_vote = |user: &User| {
+            new.get(&user.id).is_some_and(|new| self.voting_keys(scope, user).any(|old| old == new))
+        };
+        self.approvers(scope).filter(|user| !keeps_vote(user)).map(|user| user.id).collect()
     }
 
     /// The checks of a command that can be made without running it.

@@ -66,6 +66,12 @@ impl State {
             self.check_enforceable_without(&user)?;
             curve_key = None;
         }
+        let new = User { signer: signer.clone(), curve_key: curve_key.clone(), ..user.clone() };
+        if self.enforces_requests() && self.shares_key_with_an_admin(&new) {
+            return Err(bad(
+                "another admin has registered this key, and one key is one vote: register a key of your own",
+            ));
+        }
         if let Some(token) = used {
             self.remove_token(token);
         }
@@ -94,6 +100,14 @@ impl State {
             return Err(bad("the quorum or MFA key must be a 2,048-bit RSA key"));
         }
         self.check_proof(login, key, is_signed)
+    }
+
+    fn shares_key_with_an_admin(&self, user: &User) -> bool {
+        let mut others =
+            self.users().filter(|other| other.role == Role::Admin && other.id != user.id);
+        user.role == Role::Admin
+            && user.request_key().is_some()
+            && others.any(|other| other.request_key() == user.request_key())
     }
 
     fn takes_curve_key(&self, key: &SignerKey) -> bool {

@@ -43,7 +43,7 @@ fn approver_keeps_its_key_until_it_is_renewed() {
 
     let (mut owner, renew) = (team.login("alice"), set_approvers(key, &names, &["carol"]));
     let id = owner.file_approved(&renew);
-    assert!(owner.statement(id).details[0].contains("REPLACES the signing key of carol"));
+    assert!(owner.statement(id).details.concat().contains("REPLACES the signing key of carol"));
     owner.run(&renew).unwrap();
     assert_eq!(votes(), [false, true]);
 }
@@ -120,7 +120,7 @@ fn approvers_who_cannot_protect_a_key_are_refused() {
     for (access, operation, words) in [
         (two(), aes(&[(CKA_TOKEN, FALSE)]), "session key"),
         (named(&["bob"]), aes(&[]), "at most their number"),
-        (KeyAccess { use_quorum: 1, ..two() }, aes(&[]), "at least 2"),
+        (KeyAccess { use_quorum: 1, ..two() }, aes(&[]), "from 2 up to"),
         (named(&["bob", "nobody"]), aes(&[]), "not a user"),
         (named(&["bob", "dave"]), aes(&[]), "no signing key"),
         (named(&["bob", "mallory"]), aes(&[]), "same signing key"),
