@@ -76,7 +76,7 @@ run
 holds gaps '. == []'
 for section in $(jq -r '.sections[:-1][].id' report.json); do holds $section 'all(.record // .records[0] | test("^L[0-9]+:[0-9]+$"))'; done
 holds hsms 'map(.seal) == ["file", "file", "file"]'
-holds duties 'length == 10 and (map(select(.in_place).control | test("add an HSM alone")) == [true])'
+holds duties 'length == 11 and (map(select(.in_place).control | test("add an HSM alone")) == [true])'
 holds users 'any(.user == "alice" and .shared_keys == 1 and .last_login and (.can_log_in | not))'
 holds keys 'any(.label == "signer" and .algorithm == "secp256k1" and .shared_with == ["alice"] and .made_inside)'
 holds algorithms 'any(.algorithm == "AES-192" and .keys == 69)'

@@ -119,7 +119,7 @@ fn approvers_who_cannot_protect_a_key_are_refused() {
     let (mut alice, two) = (team.login("alice"), || named(&["bob", "carol"]));
     for (access, operation, words) in [
         (two(), aes(&[(CKA_TOKEN, FALSE)]), "session key"),
-        (named(&["bob"]), aes(&[]), "at most their number"),
+        (named(&["bob"]), aes(&[]), "up to their number"),
         (KeyAccess { use_quorum: 1, ..two() }, aes(&[]), "from 2 up to"),
         (named(&["bob", "nobody"]), aes(&[]), "not a user"),
         (named(&["bob", "dave"]), aes(&[]), "no signing key"),
