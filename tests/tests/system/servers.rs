@@ -51,6 +51,7 @@ fn stolen_directory_has_no_secret_and_needs_its_seal() {
 }
 
 #[test]
+#[ignore = "an extended test: cargo xtask test --extended"]
 fn rotated_kit_ends_the_old_trust_and_keeps_every_key() {
     run("kit_rotation");
 }
