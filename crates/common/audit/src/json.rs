@@ -120,6 +120,13 @@ fn of_change(change: &ChangeRecord) -> Value {
     put("target_user", !change.target_user.is_empty(), json!(change.target_user));
     let handles = change.handles.iter().map(|handle| format!("{handle:#018x}"));
     put("keys", !change.handles.is_empty(), json!(handles.collect::<Vec<_>>()));
+    let labels = change.labels.iter();
+    let labels =
+        labels.map(|it| json!({ "key": format!("{:#018x}", it.handle), "label": it.label }));
+    put("labels", !change.labels.is_empty(), labels.collect());
+    let aliases = change.aliases.iter().map(|it| json!({ "alias": it.alias, "key_id": it.key_id }));
+    put("aliases", !change.aliases.is_empty(), aliases.collect());
+    put("unlogged_refusals", change.unlogged_refusals > 0, json!(change.unlogged_refusals));
     let destroyed = change.destroyed.iter().map(|handle| format!("{handle:#018x}"));
     put("destroyed-keys", !change.destroyed.is_empty(), json!(destroyed.collect::<Vec<_>>()));
     let kept = change.kept.iter().map(|handle| format!("{handle:#018x}"));

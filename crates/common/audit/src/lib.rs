@@ -34,5 +34,5 @@ pub use chain::{BODY_BYTES_MAX, ChainHead, Record, RecordKind};
 pub use checkpoint::{
     Checkpoint, KeyError, SigningKey, TrustAnchors, UntrustedCertificate, key_sha256,
 };
-pub use opcodes::{Opcode, is_management};
+pub use opcodes::{Opcode, command_names, is_management};
 pub use verify::{CommittedHead, Finding, LogVerifier, VerifyError, VerifyReport, compare, join};

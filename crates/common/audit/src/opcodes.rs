@@ -13,7 +13,8 @@ pub struct Opcode {
 }
 
 /// Commands that are the cluster's own housekeeping, or steps of another command.
-const NOT_MANAGEMENT: [&str; 13] = [
+const NOT_MANAGEMENT: [&str; 14] = [
+    crate::records::LOGIN_ADDRESS,
     crate::inventory::COMMAND,
     "charge-login",
     "confirm-charge",
@@ -110,6 +111,7 @@ const TABLE: &[(&str, &str, u32)] = &[
     ("enforce-requests", "SR_ENFORCE_REQUESTS", 0x9175),
     ("allow-tokens", "SR_ALLOW_TOKENS", 0x9176),
     ("set-approvers", "SR_SET_APPROVERS", 0x9177),
+    ("prune-audit", "SR_PRUNE_AUDIT", 0x9178),
     ("attest-key", "SR_ATTEST_KEY", 0x9150),
     ("set-security-domain", "SR_SET_SECURITY_DOMAIN", 0x9082),
     ("make-backup", "CN_BACKUP_BEGIN", 0x9083),
@@ -122,6 +124,11 @@ const OTHER: u32 = 0x9fff;
 #[must_use]
 pub fn is_management(command: &str) -> bool {
     !NOT_MANAGEMENT.contains(&command)
+}
+
+/// The names of all commands, but for the `server-…` events of a server's supervisor.
+pub fn command_names() -> impl Iterator<Item = &'static str> {
+    TABLE.iter().map(|(command, ..)| *command).chain(NOT_MANAGEMENT)
 }
 
 impl Opcode {

@@ -5,6 +5,9 @@ use prost::Message;
 /// The most destroyed keys in one record. Further ones follow in events of the same command.
 pub const DESTROYED_KEYS_MAX: usize = 32 * 1024;
 
+/// The command of the event that has a login's address. The login itself is a change, which has none.
+pub const LOGIN_ADDRESS: &str = "login-address";
+
 /// A change or an event. Each applied log entry, even a refused one, gets a change record in the same transaction. An
 /// event is an action of this HSM alone, and has `index` 0.
 #[derive(Clone, PartialEq, Message)]
@@ -103,6 +106,40 @@ pub struct ChangeRecord {
     /// For `set-approvers`: their names.
     #[prost(string, repeated, tag = "39")]
     pub new_approvers: Vec<String>,
+    /// The labels of the first `handles`. A key that it renames has its old label first.
+    #[prost(message, repeated, tag = "40")]
+    pub labels: Vec<KeyLabel>,
+    /// The KMS aliases that it makes or moves.
+    #[prost(message, repeated, tag = "41")]
+    pub aliases: Vec<KeyAlias>,
+    /// The number of `target_user`, if that user existed before.
+    #[prost(uint32, tag = "42")]
+    pub target_number: u32,
+    /// For a refused change: how many before it were over the rate limit, and have no record.
+    #[prost(uint64, tag = "43")]
+    pub unlogged_refusals: u64,
+}
+
+/// A key's label.
+#[derive(Clone, PartialEq, Message)]
+pub struct KeyLabel {
+    /// The key.
+    #[prost(uint64, tag = "1")]
+    pub handle: u64,
+    /// CKA_LABEL.
+    #[prost(string, tag = "2")]
+    pub label: String,
+}
+
+/// A KMS alias.
+#[derive(Clone, PartialEq, Message)]
+pub struct KeyAlias {
+    /// `alias/…`.
+    #[prost(string, tag = "1")]
+    pub alias: String,
+    /// The id of its KMS key.
+    #[prost(string, tag = "2")]
+    pub key_id: String,
 }
 
 /// A quorum request.

@@ -84,14 +84,26 @@ pub fn of_change(change: &ChangeRecord) -> Option<String> {
 #[must_use]
 pub fn opcode(change: &ChangeRecord) -> Opcode {
     match change.command.as_str() {
-        "create-user" if change.target_role == 2 => Opcode::new("CN_CREATE_CO", 0x4),
-        "create-user" if change.target_role == 4 => Opcode::new("CN_CREATE_APPLIANCE_USER", 0xfc),
+        "create-user" if change.target_role == 2 => Opcode::new(CREATE_CO, 0x4),
+        "create-user" if change.target_role == 4 => Opcode::new(CREATE_APPLIANCE_USER, 0xfc),
         "create-objects" if change.generated && change.classes.len() > 1 => {
-            Opcode::new("CN_GENERATE_KEY_PAIR", 0x19)
+            Opcode::new(GENERATE_KEY_PAIR, 0x19)
         }
-        "create-objects" if change.generated => Opcode::new("CN_GENERATE_KEY", 0x17),
+        "create-objects" if change.generated => Opcode::new(GENERATE_KEY, 0x17),
         command => Opcode::of(command),
     }
+}
+
+const CREATE_CO: &str = "CN_CREATE_CO";
+const CREATE_APPLIANCE_USER: &str = "CN_CREATE_APPLIANCE_USER";
+const GENERATE_KEY_PAIR: &str = "CN_GENERATE_KEY_PAIR";
+const GENERATE_KEY: &str = "CN_GENERATE_KEY";
+
+/// The names that [`opcode`] gives to the commands of [`crate::command_names`].
+pub fn opcode_names() -> impl Iterator<Item = String> {
+    let commands = crate::command_names().filter(|command| crate::is_management(command));
+    let variants = [CREATE_CO, CREATE_APPLIANCE_USER, GENERATE_KEY_PAIR, GENERATE_KEY];
+    commands.map(|command| Opcode::of(command).name).chain(variants.map(str::to_owned))
 }
 
 /// The user that it was about, or whose session it was.

@@ -62,7 +62,8 @@ pub enum KeyOperation {
 }
 
 impl KeyOperation {
-    const ALL: [Self; 10] = [
+    /// All operations.
+    pub const ALL: [Self; 10] = [
         Self::Sign,
         Self::Verify,
         Self::Encrypt,

@@ -44,6 +44,7 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
         approvers: approvers(command),
         previous_password: proves_previous_password(state, command),
         keep_previous_seconds: keep_previous_seconds(command),
+        aliases: crate::name_records::aliases(command),
         ..ChangeRecord::default()
     };
     crate::trust_records::complete(&mut record, state, command);
@@ -54,6 +55,8 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
     if let Some(id) = request {
         crate::request_records::add_spent(&mut record, state, id);
     }
+    record.target_number = state.user_by_name(&record.target_user).map_or(0, |user| user.id.0);
+    crate::name_records::add_labels(&mut record, state);
     record
 }
 
@@ -158,10 +161,12 @@ pub(crate) fn after(record: &mut ChangeRecord, result: &Result<Outcome, Refusal>
         Err(refusal) => {
             record.result = refusal.ckr;
             record.approvers.clear();
+            record.aliases.clear();
         }
     }
 
     crate::lifecycle_records::add_events(record, state.key_events(), state.keeps_deleted_keys());
+    crate::name_records::add_labels(record, state);
 }
 
 /// A command's name in the audit log: part of the format, never changed.

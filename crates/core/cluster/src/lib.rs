@@ -36,6 +36,7 @@ mod keepalive;
 mod lifecycle_records;
 mod log;
 mod log_expiry;
+mod name_records;
 mod network;
 mod node;
 mod options;

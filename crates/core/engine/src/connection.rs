@@ -15,6 +15,7 @@ use strongroom_vault::{
 };
 use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
 
+use crate::audit::refusals::ChangeAttempt;
 use crate::audit::uses::{KeyOperation, KeyUse, UseBuffer};
 use crate::auth::ticket::LoginClaim;
 use crate::cluster::governance::UNKNOWN_TOPOLOGY;
@@ -141,10 +142,14 @@ impl Connection {
         self.request =
             RequestState { header, intent, access, conditions, ..RequestState::default() };
         let taken = self.take_approvals(approvals);
+        let attempt = operation.as_ref().and_then(ChangeAttempt::of);
         let mut result = match operation {
             Some(operation) => taken.and_then(|()| self.run(api_level, needs, operation)),
             None => Err(Error::arguments("this HSM does not know the operation: upgrade it")),
         };
+        if let (Some(attempt), Err(error)) = (attempt, &result) {
+            self.record_refused_change(attempt, error);
+        }
         let attached = !attach_as.is_empty() && self.attach_after(&attach_as, &mut result);
         Reply { attached, ..self.reply(result) }
     }
@@ -507,7 +512,9 @@ impl Connection {
             actor,
             command,
         };
-        let (index, outcome) = self.engine.propose(entry)?;
+        let proposed = self.engine.propose(entry);
+        self.request.is_refused_in_log |= matches!(proposed, Err(Error::Refused(_)));
+        let (index, outcome) = proposed?;
         self.request.saw = self.request.saw.max(index);
         Ok(outcome)
     }
@@ -519,7 +526,9 @@ impl Connection {
             return Ok(None);
         }
         let client = self.client()?.id;
-        Ok(self.read_state(|state| state.remembered(client, sequence)).transpose()?)
+        let remembered = self.read_state(|state| state.remembered(client, sequence));
+        self.request.is_refused_in_log |= matches!(remembered, Some(Err(_)));
+        Ok(remembered.transpose()?)
     }
 
     /// Whether the running request retries a finished change that has no result.
@@ -589,7 +598,7 @@ impl Connection {
         self.engine.uses.log().event(ChangeRecord {
             time_ms: (self.engine.clock)(),
             actor: actor.into(),
-            login: login.map_or(0, |(login, _)| login),
+            login: login.filter(|_| event.login == 0).map_or(event.login, |(login, _)| login),
             user: user.map_or(0, |user| user.0),
             user_name,
             user_role,

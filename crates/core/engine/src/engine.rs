@@ -9,6 +9,7 @@ use strongroom_vault::{
     ReplicationError, Replicator, UserId,
 };
 
+use crate::audit::refusals::RefusalLimiter;
 use crate::audit::uses::{UseBuffers, UseLog};
 use crate::auth::cut_off_logins::PartitionLogins;
 use crate::auth::password::PasswordHasher;
@@ -30,7 +31,6 @@ use crate::options::{Clock, Options};
 use crate::sessions::clients::ClientTable;
 use crate::sessions::masked_objects::SessionObjectSealer;
 use crate::workload::fetches::IssuerKeyFetches;
-use crate::workload::verification::RefusalLimiter;
 
 /// How often absent clients and logins are looked for, in milliseconds.
 pub(crate) const ABSENCE_CHECK_MS: u64 = 60_000;
@@ -65,6 +65,8 @@ pub struct Engine {
     pub(crate) partition_logins: PartitionLogins,
     pub(crate) key_fetches: IssuerKeyFetches,
     pub(crate) refusals: RefusalLimiter,
+    /// Apart from `refusals`, which a stranger can use up.
+    pub(crate) refused_changes: RefusalLimiter,
     /// Charges of attempts with a previous password that this HSM has yet to give back.
     pub(crate) failed_refunds: Mutex<Vec<(UserId, LogIndex)>>,
     pub(crate) remasking: RemaskTask,
@@ -120,6 +122,7 @@ impl Engine {
             partition_logins: PartitionLogins::new(local_counters),
             key_fetches: IssuerKeyFetches::new(),
             refusals: RefusalLimiter::default(),
+            refused_changes: RefusalLimiter::default(),
             failed_refunds: Mutex::default(),
             remasking: RemaskTask::default(),
             draining: AtomicBool::new(false),

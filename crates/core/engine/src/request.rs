@@ -33,6 +33,8 @@ pub(crate) struct RequestState {
     pub(crate) conditions: Vec<RecordVersion>,
     /// The login that it has opened, if it may be attached without a proof of its key.
     pub(crate) opened_login: Option<LoginClaim>,
+    /// The vault has refused its entry, so the audit log has that refusal.
+    pub(crate) is_refused_in_log: bool,
 }
 
 /// A request's header fields.

@@ -37,7 +37,7 @@ pub(crate) struct RecordOrigin<'a> {
 pub(crate) fn of_change(origin: &RecordOrigin<'_>, change: &ChangeRecord) -> Option<TrailEvent> {
     let (_, name) = COMMANDS.iter().find(|(command, _)| *command == change.command)?;
     let RecordOrigin { region, account, cluster_id, hsm_id } = *origin;
-    let id = event_id(cluster_id, change);
+    let id = event_id(cluster_id, hsm_id, change);
     let opcode = text::opcode(change);
     let user = |name: &str, role: u32| {
         (!name.is_empty()).then(|| json!({ "name": name, "type": text::user_type(role).0 }))
@@ -89,8 +89,13 @@ pub(crate) fn of_change(origin: &RecordOrigin<'_>, change: &ChangeRecord) -> Opt
 }
 
 /// A UUID derived from the cluster and the change.
-fn event_id(cluster_id: &str, change: &ChangeRecord) -> String {
-    let named = format!("{cluster_id} {} {} {}", change.index, change.time_ms, change.command);
+fn event_id(cluster_id: &str, hsm_id: &str, change: &ChangeRecord) -> String {
+    let position = match change.index {
+        // Only this HSM has the record of a change that it refused by itself.
+        0 => format!("{hsm_id}/{}", change.management.unwrap_or_default()),
+        index => index.to_string(),
+    };
+    let named = format!("{cluster_id} {position} {} {}", change.time_ms, change.command);
     let digits = hex(digest(&SHA256, named.as_bytes()).as_ref());
     // Version 8: a custom format (RFC 9562, 5.8).
     let parts = [&digits[..8], &digits[8..12], &digits[13..16], &digits[17..20], &digits[20..32]];

@@ -12,7 +12,7 @@ use strongroom_crypto::KeyKind;
 use strongroom_vault::attributes::table::{AttributeStorage, TABLE};
 use strongroom_vault::limits::LOGIN_FAILURES_MAX;
 use strongroom_vault::quorum::Service;
-use strongroom_vault::{AttributeFlags, Handle, JoinPolicy, Object, State, UserId};
+use strongroom_vault::{Handle, JoinPolicy, Object, State, UserId};
 use strongroom_wire::message::BindingInfo;
 use strongroom_wire::ownership::{KitOrigin, Ownership};
 
@@ -191,11 +191,8 @@ fn key(state: &State, object: &Object) -> Option<KeyEntry> {
         CKO_SECRET_KEY => "secret",
         _ => return None,
     };
-    // A token's SO reads the audit log, and PKCS#11 hides private objects from the SO.
-    let is_hidden =
-        state.personality().is_generic_token() && meta.flags.contains(AttributeFlags::PRIVATE);
     let (label, id): (&[u8], &[u8]) =
-        if is_hidden { (&[], &[]) } else { (&meta.label, &meta.cka_id) };
+        if state.shows_names_of(object) { (&meta.label, &meta.cka_id) } else { (&[], &[]) };
     let name = |id: &UserId| state.user(*id).map(|user| user.name.clone());
     let flags = TABLE.iter().filter(|row| {
         !row.cli_name.is_empty()

@@ -2,6 +2,7 @@
 
 pub(crate) mod inventory;
 pub(crate) mod reading;
+pub(crate) mod refusals;
 pub(crate) mod uses;
 
 pub use uses::{BLOCK_VERSION, KeyOperation, RECORD_BYTES, UseLog};

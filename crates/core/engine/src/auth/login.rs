@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use cryptoki_sys::*;
-use strongroom_audit::records::ChangeRecord;
+use strongroom_audit::records::{ChangeRecord, LOGIN_ADDRESS};
 use strongroom_vault::level::HAS_AUDITORS;
 use strongroom_vault::{Actor, Command, LoginId, Outcome, Phase, Role, State, User};
 use strongroom_wire::limits;
@@ -79,7 +79,22 @@ impl Connection {
         let claim = LoginClaim { login, user: user.id, role: user.role, client_key, child: None };
         // A second factor approves `client_key`, so its holder must still prove that key.
         self.request.opened_login = (!user.has_mfa()).then_some(claim);
+        self.record_login_address(login, user);
         self.issue(claim)
+    }
+
+    /// A login's entry in the cluster's log has no address. A token's socket has none worth logging.
+    pub(crate) fn record_login_address(&mut self, login: LoginId, user: &User) {
+        if !self.channel.local {
+            self.event(ChangeRecord {
+                command: LOGIN_ADDRESS.to_owned(),
+                login: login.0,
+                target_user: user.name.clone(),
+                target_number: user.id.0,
+                target_role: user.role as u32,
+                ..ChangeRecord::default()
+            });
+        }
     }
 
     /// Gives a client that has proved its parent's ticket one of its own. Nothing is written.

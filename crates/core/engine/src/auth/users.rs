@@ -108,6 +108,7 @@ impl Connection {
         let Outcome::LoginOpened(login) = self.step(Actor::Anonymous, open)? else {
             return Err(Error::Bug("login"));
         };
+        self.record_login_address(login, &user);
         let changed = self.change_as(Actor::Login(login), command);
         // The change may have ended the login.
         let closed = self.close_login(login);

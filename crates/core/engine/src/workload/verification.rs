@@ -3,7 +3,6 @@
 //! Anyone may send a proof. So only a few refusals a second are logged and answered at once; further ones wait, which
 //! bounds the processor time that a connection can take. A good proof never waits for bad ones.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_PIN_EXPIRED, CKR_PIN_INCORRECT};
@@ -18,9 +17,7 @@ use strongroom_wire::message::WorkloadProof;
 use super::jwt::ParsedToken;
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::lock;
 
-const PROMPT_REFUSALS_PER_SECOND: u32 = 16;
 /// An Ed25519 key's SubjectPublicKeyInfo, up to the key (RFC 8410, 4).
 const ED25519_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 3, 0x21, 0];
 
@@ -71,33 +68,6 @@ impl ProofPurpose<'_> {
     }
 }
 
-/// Counts the refusals of the current second.
-#[derive(Default)]
-pub(crate) struct RefusalLimiter(Mutex<RefusalCounts>);
-
-#[derive(Default)]
-struct RefusalCounts {
-    second: u64,
-    prompt: u32,
-    unlogged: u64,
-}
-
-impl RefusalLimiter {
-    /// `None` if this refusal is one too many; else the number of such refusals before it.
-    fn admit(&self, monotonic_ms: u64) -> Option<u64> {
-        let mut counts = lock(&self.0);
-        if counts.second != monotonic_ms / 1000 {
-            (counts.second, counts.prompt) = (monotonic_ms / 1000, 0);
-        }
-        if counts.prompt == PROMPT_REFUSALS_PER_SECOND {
-            counts.unlogged += 1;
-            return None;
-        }
-        counts.prompt += 1;
-        Some(std::mem::take(&mut counts.unlogged))
-    }
-}
-
 impl Connection {
     /// The binding that a proof matches.
     ///
@@ -108,7 +78,8 @@ impl Connection {
         proof: &WorkloadProof,
         purpose: ProofPurpose<'_>,
     ) -> Result<(LoginBinding, VerifiedBinding), Error> {
-        let mut cause = match self.match_proof(proof, purpose) {
+        let mut identity = WorkloadRecord::default();
+        let mut cause = match self.match_proof(proof, purpose, &mut identity) {
             Ok(matched) => return Ok(matched),
             Err(cause) => cause,
         };
@@ -127,7 +98,7 @@ impl Connection {
         if may_wait && !matches!(cause, ProofError::Malformed(_) | ProofError::WrongSignature) {
             self.engine.read_barrier(self.request.header.seen)?;
             if self.read_state(|state| state.last_change() > checked_at) {
-                match self.match_proof(proof, purpose) {
+                match self.match_proof(proof, purpose, &mut identity) {
                     Ok(matched) => return Ok(matched),
                     Err(newer) => cause = newer,
                 }
@@ -139,7 +110,7 @@ impl Connection {
             _ => CKR_PIN_INCORRECT,
         };
         if let Some(unlogged) = unlogged {
-            self.record_refusal(purpose, status, &cause, unlogged);
+            self.record_refusal(purpose, status, &cause, identity, unlogged);
         }
         Err(Error::caller(status, cause.to_string()))
     }
@@ -174,6 +145,7 @@ impl Connection {
         purpose: ProofPurpose<'_>,
         result: u64,
         cause: &ProofError,
+        identity: WorkloadRecord,
         unlogged: u64,
     ) {
         let detail = match unlogged {
@@ -182,18 +154,20 @@ impl Connection {
         };
         let command = purpose.audit_command().to_owned();
         tracing::warn!(peer = %self.channel.peer, "{command} refused: {detail}");
-        let workload = Some(Box::new(WorkloadRecord { detail, ..WorkloadRecord::default() }));
+        let workload = Some(Box::new(WorkloadRecord { detail, ..identity }));
         self.event(ChangeRecord { command, result, workload, ..ChangeRecord::default() });
     }
 
+    /// A token that its issuer has signed leaves that issuer and its subject in `identity`, even if it is refused.
     fn match_proof(
         &mut self,
         proof: &WorkloadProof,
         purpose: ProofPurpose<'_>,
+        identity: &mut WorkloadRecord,
     ) -> Result<(LoginBinding, VerifiedBinding), ProofError> {
         let time_ms = (self.engine.clock)();
         let (binding, issuer_version) = if proof.public_key.is_empty() {
-            self.match_token(&proof.token, purpose, time_ms)?
+            self.match_token(&proof.token, purpose, time_ms, identity)?
         } else {
             (self.match_key(proof, purpose)?, 0)
         };
@@ -234,6 +208,7 @@ impl Connection {
         token: &[u8],
         purpose: ProofPurpose<'_>,
         now_ms: u64,
+        identity: &mut WorkloadRecord,
     ) -> Result<(LoginBinding, u64), ProofError> {
         let token = ParsedToken::parse(token)?;
         let claims = &token.claims;
@@ -260,6 +235,8 @@ impl Connection {
         for issuer in issuers.iter().filter(|it| it.keys.iter().any(|key| token.is_signed_by(key)))
         {
             wanted.issuer = issuer.id;
+            (identity.issuer_name, identity.issuer) = (issuer.name.clone(), issuer.url.clone());
+            identity.subject = claims.sub.chars().take(CLAIM_BYTES_MAX).collect();
             let binding = self.read_state(|state| state.matching_binding(&wanted).cloned());
             cause = match (claims.check(&issuer.audience, now_ms), binding) {
                 (Ok(()), Some(binding)) => return Ok((binding, issuer.version)),

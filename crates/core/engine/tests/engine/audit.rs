@@ -12,6 +12,7 @@ use strongroom_wire::message::{
 
 use crate::cluster::member;
 use crate::follower::follower;
+use crate::memory::pass_ms;
 use crate::support::*;
 
 fn status(hsm: &Hsm, request: AuditStatus) -> AuditStatusReply {
@@ -42,6 +43,23 @@ fn inventory_of_widely_shared_keys_is_split() {
     let listed: Vec<_> = pages.iter().flat_map(|page| &page.keys).map(|key| key.handle).collect();
     assert_eq!(listed, keys);
     assert_eq!(pages.iter().position(|page| page.is_last), Some(pages.len() - 1));
+}
+
+#[test]
+fn refused_changes_are_logged_at_a_limited_rate() {
+    let hsm = Hsm::active();
+    let mut alice = hsm.alice();
+    hsm.uses.events.lock().unwrap().clear();
+    let mut try_to_create = || assert!(alice.call(create_user("eve", Role::Admin)).is_err());
+    (0..20).for_each(|_| try_to_create());
+    pass_ms(1000);
+    try_to_create();
+    let events = hsm.uses.events.lock().unwrap();
+    for event in events.iter() {
+        let names = [&event.command, &event.user_name, &event.target_user];
+        assert!(names == ["create-user", "alice", "eve"] && event.result != 0, "{event:?}");
+    }
+    assert_eq!((events.len(), events[16].unlogged_refusals), (17, 4));
 }
 
 #[test]

@@ -132,6 +132,7 @@ fn bad_tokens_are_refused_without_a_write() {
         hs256.as_bytes(),
     );
     let index = hsm.memory.durable();
+    hsm.uses.events.lock().unwrap().clear();
     for (token, cause) in [
         (signing_input(&json!({ "alg": "none" }), &good) + ".", "RS256 or ES256"),
         (format!("{hs256}.{}", BASE64.encode(mac)), "RS256 or ES256"),
@@ -160,6 +161,10 @@ fn bad_tokens_are_refused_without_a_write() {
         let event = format!("{:?}", hsm.uses.events.lock().unwrap().pop().unwrap());
         assert!(event.contains("the token") || event.contains("no binding"), "{event}");
         assert!(!event.contains(&token));
+        let is_genuine =
+            ["wrong audience", "expired", "not valid before", "no binding"].contains(&cause);
+        assert!(!is_genuine || !event.contains(r#"subject: """#), "{event}");
+        assert!(cause != "unknown key" || event.contains(r#"subject: """#), "{event}");
     }
     assert_eq!((hsm.memory.durable(), hsm.memory.user("alice").failures), (index, 0));
     // The seventeenth of a second is only counted, and a good token still passes.

@@ -231,6 +231,14 @@ impl State {
         self.objects.len()
     }
 
+    /// Whether the audit log may have an object's label and id. A token's SO reads the log, and PKCS#11 hides private
+    /// objects from the SO.
+    #[must_use]
+    pub fn shows_names_of(&self, object: &Object) -> bool {
+        !self.personality().is_generic_token()
+            || !object.meta.flags.contains(crate::AttributeFlags::PRIVATE)
+    }
+
     /// The token objects above `after`, without a permission check, by rising handle.
     pub fn objects_after(&self, after: Handle) -> impl Iterator<Item = &Object> {
         self.objects.looks(&[], after).filter_map(object_of)
