@@ -157,7 +157,7 @@ fn search(region: &Region) -> Result<Value, String> {
         median(&(0..SEARCH_ROUNDS).map(once).collect::<Vec<_>>())
     };
     let verify = seconds(&|| audit("verify").arg("--ca").arg(region.dir().join("customerCA.crt")));
-    let query = seconds(&|| audit("query").args(["--user", "nobody"]));
+    let query = seconds(&|| audit("query").args(["--user", "999999"]));
     println!("audit verify {verify:.3} s, audit query that matches nothing {query:.3} s");
     budget("query ≤ 2 × verify", query / verify, |ratio| ratio <= 2.0);
     Ok(json!({ "verify_seconds": verify, "query_seconds": query }))

@@ -94,6 +94,7 @@ def each_fetch_is_audited():
     for _ in range(3):
         db.value(key)
     eventually(lambda: strongroom("audit", "query", "--key", reference, "--command", "wrap-key").count("\n") == 3)
+    assert strongroom("audit", "query", "--key", key, "--command", "wrap-key").count("\n") == 3
     strongroom("audit", "export", "--archive", "archive")
     assert f"kmip/db/{key}" in strongroom("report", "archive", "--json")
     events = [json.loads(line) for file in Path(os.environ["STRONGROOM_DIR"], "kmip/events").iterdir() for line in file.open()]

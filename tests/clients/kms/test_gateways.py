@@ -36,6 +36,16 @@ def test_ten_writers_on_two_gateways_lose_no_update():
         assert {writer.describe_key(KeyId="alias/contested")["KeyMetadata"]["Arn"] for writer in writers} == {holder}
 
 
+def test_audit_query_finds_uses_by_id_arn_and_alias():
+    key = new_key()
+    kms.create_alias(AliasName="alias/audited", TargetKeyId=key)
+    for _ in range(2):
+        encrypted(key)
+        kms.rotate_key_on_demand(KeyId=key)
+    for name in [key, key[-36:], "alias/audited"]:
+        until(lambda name=name: len(run("strongroom", "audit", "query", "--key", name, "--command", "encrypt").splitlines()) == 2)
+
+
 def test_idle_connections_keep_a_gateway_neither_from_serving_nor_from_stopping():
     with gateway() as process, contextlib.ExitStack() as held:
         early = client(process.url)

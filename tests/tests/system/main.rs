@@ -8,6 +8,7 @@ mod architectures;
 mod asymmetric;
 mod audit;
 mod audit_limits;
+mod audit_query;
 mod auth;
 mod bad_input;
 mod batches;

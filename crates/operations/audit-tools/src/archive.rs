@@ -139,11 +139,8 @@ impl<'a> AuditArchive<'a> {
         prune: bool,
     ) -> Result {
         let prefix = format!("{}_{}_", status.hsm_id, short(&status.chain_id));
-        skip_archived(
-            client,
-            names.iter().filter_map(|name| name.strip_prefix(&prefix)),
-            &mut status,
-        )?;
+        let own = names.iter().filter(|name| name.starts_with(&prefix));
+        skip_archived(client, own.filter_map(|name| ArchivedFile::parse(name)), &mut status)?;
         let scratch = ScratchDir::below(match &self.storage {
             Storage::Directory { path, .. } => path,
             Storage::Bucket(_) => &self.scratch_dir,
@@ -197,20 +194,32 @@ impl<'a> AuditArchive<'a> {
     }
 }
 
-/// Moves the start of the export past the records that the archive has without a gap. `parts` are the sorted ends of
-/// this chain's file names.
+/// What the name of an archive's file says.
+pub(crate) struct ArchivedFile<'a> {
+    pub(crate) hsm_id: &'a str,
+    /// As [`short`] gives its id.
+    pub(crate) chain: &'a str,
+    first: u64,
+    last: u64,
+    hash: &'a str,
+}
+
+impl<'a> ArchivedFile<'a> {
+    pub(crate) fn parse(name: &'a str) -> Option<Self> {
+        let parts: Vec<_> = name.strip_suffix(".audit")?.rsplitn(5, '_').collect();
+        let [hash, last, first, chain, hsm_id] = parts[..] else { return None };
+        Some(Self { hsm_id, chain, first: first.parse().ok()?, last: last.parse().ok()?, hash })
+    }
+}
+
+/// Moves the start of the export past the records that the archive has without a gap. `files` are this chain's, sorted.
 fn skip_archived<'a>(
     client: &impl AuditLogAccess,
-    parts: impl Iterator<Item = &'a str>,
+    files: impl Iterator<Item = ArchivedFile<'a>>,
     status: &mut AuditStatusReply,
 ) -> Result {
-    let parse = |part: &'a str| match part.strip_suffix(".audit")?.split('_').collect::<Vec<_>>()[..]
-    {
-        [first, last, hash] => Some((first.parse::<u64>().ok()?, last.parse::<u64>().ok()?, hash)),
-        _ => None,
-    };
     let mut end = None;
-    for (first, last, hash) in parts.filter_map(parse) {
+    for ArchivedFile { first, last, hash, .. } in files {
         if (first..=last).contains(&status.first) {
             (status.first, end) = (last.saturating_add(1), Some((last, hash)));
         }
@@ -224,7 +233,7 @@ fn skip_archived<'a>(
     Ok(())
 }
 
-fn short(bytes: &[u8]) -> String {
+pub(crate) fn short(bytes: &[u8]) -> String {
     hex(bytes.get(..NAME_BYTES).unwrap_or(bytes))
 }
 

@@ -6,7 +6,7 @@
 //! verify    files and the owner's certificate alone; no HSM is asked
 //! export    a signed file for each HSM; prunes what a verified file has
 //! archive   adds the new records to a directory or a bucket, on a schedule
-//! query     finds records in files or on an HSM
+//! query     finds records in files, on an HSM, or in all logs of a cluster
 //! report    what a reviewer asks for, from verified files
 //! ```
 

@@ -1,6 +1,12 @@
 on_servers
 export CLOUDHSM_ROLE=admin CLOUDHSM_PIN=admin:test-password
 means hsm-….audit $(server_hsm 1).audit
+@ --key payments
+CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=crypto_user:test-password aes_key payments
+run | grep create-objects
+@ --summary
+strongroom audit export --dir prod --archive archive
+run
 @ --follow
 run > followed &
 await 'test -s followed'

@@ -19,7 +19,7 @@ pub(crate) enum AuditCommand {
     Verify(VerifyOptions),
     /// Print an HSM's last records, as JSON lines
     Tail(TailOptions),
-    /// Print matching records, from files or an HSM, as JSON lines
+    /// Print the matching records of all HSMs in time order, or those of files, as JSON lines
     Query(QueryOptions),
     /// Set how all HSMs record key uses. Under a cluster quorum, use `cloudhsm-cli cluster audit-policy set`
     Policy(PolicyOptions),
@@ -136,12 +136,21 @@ pub(crate) struct TailOptions {
 pub(crate) struct QueryOptions {
     #[command(flatten)]
     pub(crate) region: RegionOptions,
-    /// Exported logs [default: an HSM's, over the network]
+    /// Exported logs [default: those of all HSMs, over the network]
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// The HSM to read if you give no file [default: the first that responds]
-    #[arg(long, value_name = "hsm-…", default_value = "", hide_default_value = true)]
-    pub(crate) hsm: String,
+    /// Read only this HSM [default with --record or --text: the first that responds]
+    #[arg(long, value_name = "hsm-…")]
+    pub(crate) hsm: Option<String>,
+    /// Also read this archive: a directory or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "PLACE", conflicts_with_all = ["files", "hsm", "record", "text"])]
+    pub(crate) archive: Option<String>,
+    /// Fail if records of the period may be missing
+    #[arg(long, conflicts_with_all = ["files", "hsm", "record", "text"])]
+    pub(crate) strict: bool,
+    /// Sum the uses of keys by key, user and function
+    #[arg(long, conflicts_with = "text")]
+    pub(crate) summary: bool,
     #[command(flatten)]
     pub(crate) filter: FilterOptions,
     /// Management records in CloudHSM's text form
@@ -150,13 +159,13 @@ pub(crate) struct QueryOptions {
 }
 
 /// A record must match all filters.
-#[derive(Args, Default)]
+#[derive(Args)]
 pub(crate) struct FilterOptions {
     /// The record with this number
     #[arg(long, value_name = "N")]
     pub(crate) record: Option<u64>,
-    /// Records about this key: a handle, 0x… or decimal
-    #[arg(long, value_name = "HANDLE")]
+    /// Records about this key: its handle (0x… or decimal), label, KMS id, alias or ARN, or KMIP id
+    #[arg(long, value_name = "KEY")]
     pub(crate) key: Option<String>,
     /// By or about this user: name or number
     #[arg(long, value_name = "USER")]
@@ -167,7 +176,7 @@ pub(crate) struct FilterOptions {
     /// start, change, uses, install, checkpoint, allowance, event, pruned
     #[arg(long, value_name = "KIND")]
     pub(crate) kind: Option<String>,
-    /// Not before: RFC 3339 in UTC, or its beginning (2026-11-24)
+    /// Not before: RFC 3339 in UTC, its beginning (2026-11-24), or a period before now (7d)
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
     /// Before: as with --since
@@ -208,28 +217,9 @@ impl TrustOptions {
     }
 }
 
-impl FilterOptions {
-    pub(crate) fn parse(self) -> Result<RecordFilter> {
-        let Self { record, key, user, command, kind, since, until, refused } = self;
-        let key = key.map(|key| match key.strip_prefix("0x") {
-            Some(digits) => u64::from_str_radix(digits, 16),
-            None => key.parse(),
-        });
-        let key = key.transpose().map_err(|_| usage!("--key takes a handle, 0x… or decimal"))?;
-        Ok(RecordFilter { record, key, user, command, kind, since, until, refused })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn key_filter_takes_hexadecimal_or_decimal() {
-        let parse =
-            |key: &str| FilterOptions { key: Some(key.to_owned()), ..Default::default() }.parse();
-        assert_eq!(parse("0x680001").unwrap().key, Some(0x680001));
-        assert_eq!(parse("17").unwrap().key, Some(17));
-        assert!(parse("x").is_err());
+impl From<FilterOptions> for RecordFilter {
+    fn from(options: FilterOptions) -> Self {
+        let FilterOptions { record, key, user, command, kind, since, until, refused } = options;
+        Self { record, key, user, command, kind, since, until, refused }
     }
 }

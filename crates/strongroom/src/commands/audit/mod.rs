@@ -1,6 +1,7 @@
 //! `strongroom audit`: exports, verifies, searches and prunes the HSMs' audit logs.
 
 mod arguments;
+mod query;
 mod search_progress;
 
 use std::io::Write as _;
@@ -9,18 +10,15 @@ use serde_json::json;
 use strongroom_audit::{Record, text};
 use strongroom_audit_tools::archive::ArchiveSettings;
 use strongroom_audit_tools::login::connect;
-use strongroom_audit_tools::query::RecordMatcher;
-use strongroom_audit_tools::{archive, export, query, verify};
+use strongroom_audit_tools::query::on_hsm;
+use strongroom_audit_tools::{archive, export, verify};
 use strongroom_client::Call as _;
 use strongroom_files::escape;
 use strongroom_provisioner::{Error, Result};
 use strongroom_wire::message::{AuditUses, SetAuditPolicy};
 
 pub(crate) use self::arguments::{AuditCommand, TrustOptions};
-use self::arguments::{
-    ExportOptions, PolicyOptions, QueryOptions, StatusOptions, TailOptions, UsesArgument,
-};
-use self::search_progress::SearchProgress;
+use self::arguments::{ExportOptions, PolicyOptions, StatusOptions, TailOptions, UsesArgument};
 use super::{print, progress};
 
 pub(crate) fn run(command: AuditCommand) -> Result {
@@ -38,23 +36,11 @@ pub(crate) fn run(command: AuditCommand) -> Result {
             &options.allow_missing,
             &progress(),
         ),
-        AuditCommand::Query(QueryOptions { region, files, hsm, filter, text }) => {
-            let (matcher, mut progress) =
-                (RecordMatcher::new(filter.parse()?), SearchProgress::new());
-            let mut each = |record: Record| {
-                let lines = matcher.matching(&record);
-                progress.advance(!lines.is_empty());
-                print_record(&record, &lines, text)
-            };
-            if files.is_empty() {
-                return query::on_hsm(&connect(&region.region())?, &hsm, None, false, each);
-            }
-            files.iter().try_for_each(|path| query::in_file(path, &mut each))
-        }
+        AuditCommand::Query(options) => query::run(options),
         AuditCommand::Tail(TailOptions { region, hsm, records, text, follow }) => {
             let each =
                 |record| print_record(&record, &strongroom_audit::json::of_record(&record), text);
-            query::on_hsm(&connect(&region.region())?, &hsm, Some(records), follow, each)
+            on_hsm(&connect(&region.region())?, &hsm, Some(records), follow, each)
         }
     }
 }
@@ -112,16 +98,18 @@ fn policy(options: &PolicyOptions) -> Result {
 }
 
 fn print_record(record: &Record, fitting: &[serde_json::Value], as_text: bool) -> Result {
-    if fitting.is_empty() {
-        return Ok(());
+    if !as_text || fitting.is_empty() {
+        return fitting.iter().try_for_each(print_line);
     }
-    let mut out = std::io::stdout().lock();
-    let written = if as_text {
-        text::of_record(record).map_or(Ok(()), |text| out.write_all(text.as_bytes()))
-    } else {
-        fitting.iter().try_for_each(|value| writeln!(out, "{}", escape::line(&value.to_string())))
-    };
-    match written {
+    text::of_record(record).map_or(Ok(()), |text| write_out(&text))
+}
+
+fn print_line(line: &serde_json::Value) -> Result {
+    write_out(&format!("{}\n", escape::line(&line.to_string())))
+}
+
+fn write_out(text: &str) -> Result {
+    match std::io::stdout().write_all(text.as_bytes()) {
         // The reader has closed the pipe.
         Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
         written => written.map_err(Error::io("cannot print the records")),

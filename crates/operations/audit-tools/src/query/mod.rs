@@ -1,0 +1,86 @@
+//! Finds the records that match a filter: in files, on one HSM, or in all logs of a cluster.
+//!
+//! ```text
+//! filter      what a record must match
+//! names       users' names and keys' labels, as the records give them
+//! cluster     reads the HSMs and the archive
+//! coverage    what those logs lack
+//! time_order  sorts the matches of several logs, and drops repeated changes
+//! summary     sums uses of keys
+//! ```
+
+mod cluster;
+mod coverage;
+mod filter;
+mod names;
+mod summary;
+mod time_order;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use strongroom_audit::Record;
+use strongroom_client::Client;
+use strongroom_provisioner::{Error, Result};
+
+pub use self::cluster::{ClusterLogs, LogPosition};
+pub use self::coverage::Coverage;
+pub use self::filter::{RecordFilter, RecordMatcher};
+pub use self::names::NameIndex;
+pub use self::summary::UseSummary;
+pub use self::time_order::TimeOrder;
+use crate::{source, verify};
+
+/// How often `tail --follow` asks.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Calls `each` with the records of an exported file.
+pub fn in_file(path: &Path, mut each: impl FnMut(Record) -> Result) -> Result {
+    let mut is_header = true;
+    source::each_line(path, |line| match std::mem::take(&mut is_header) {
+        true => Ok(()),
+        false => each(Record::from_line(line).map_err(Error::file(path))?),
+    })
+}
+
+/// Calls `each` once with every record of these files, which may overlap.
+pub fn once_in_files(paths: &[PathBuf], mut each: impl FnMut(Record) -> Result) -> Result {
+    let (mut chain, mut last) = (None, 0);
+    for (path, header) in verify::in_order(paths)? {
+        let own_chain = header.map(|header| header.chain_id);
+        if own_chain.is_none() || own_chain != chain {
+            (chain, last) = (own_chain, 0);
+        }
+        in_file(&path, |record| {
+            if record.sequence <= last {
+                return Ok(());
+            }
+            last = record.sequence;
+            each(record)
+        })?;
+    }
+    Ok(())
+}
+
+/// Calls `each` with an HSM's records: all, or the `last` ones. With `follow`, it goes on with new ones.
+pub fn on_hsm(
+    client: &Client,
+    hsm_id: &str,
+    last: Option<u64>,
+    follow: bool,
+    mut each: impl FnMut(Record) -> Result,
+) -> Result {
+    let mut status = client.audit_status(hsm_id, false)?;
+    let hsm_id = status.hsm_id.clone();
+    let start = last.map_or(0, |count| status.last.saturating_sub(count).saturating_add(1));
+    let mut next = start.max(status.first);
+    loop {
+        source::each_record(client, &hsm_id, next, status.last, &mut each)?;
+        if !follow {
+            return Ok(());
+        }
+        next = status.last + 1;
+        std::thread::sleep(FOLLOW_INTERVAL);
+        status = client.audit_status(&hsm_id, false)?;
+    }
+}

@@ -1,0 +1,201 @@
+//! Users' names and keys' labels, collected from the records. A use of a key has only numbers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message as _;
+use serde_json::{Map, Value};
+use strongroom_audit::records::{ChangeRecord, PrunedRecord};
+use strongroom_audit::{Record, RecordKind};
+use strongroom_files::escape;
+
+/// How many names a message offers.
+const OFFERED_NAMES_MAX: usize = 20;
+
+/// The names in the records so far, also those of deleted users and keys.
+#[derive(Default)]
+pub struct NameIndex {
+    /// Each user's latest name, with its time.
+    users: BTreeMap<u32, (u64, String)>,
+    /// All names that users have had, in lower case. A name without a user, as in a failed login, has the number 0.
+    user_history: BTreeSet<(String, u32)>,
+    /// Each key's latest label, with its time.
+    labels: BTreeMap<u64, (u64, String)>,
+    earlier_labels: BTreeSet<(u64, String)>,
+    /// Each alias, and a KMS key that it has named.
+    aliases: BTreeSet<(String, String)>,
+}
+
+impl NameIndex {
+    /// Takes the names in a record. Records may come in any order, and repeatedly.
+    pub fn add(&mut self, record: &Record) {
+        let body = record.body.as_slice();
+        match record.kind {
+            RecordKind::Change | RecordKind::Event => {
+                self.add_change(ChangeRecord::decode(body).unwrap_or_default());
+            }
+            RecordKind::Pruned => {
+                self.add_user(0, 0, PrunedRecord::decode(body).unwrap_or_default().user_name);
+            }
+            _ => {}
+        }
+    }
+
+    fn add_change(&mut self, change: ChangeRecord) {
+        let time_ms = change.time_ms;
+        self.add_user(change.user, time_ms, change.user_name);
+        self.add_user(change.target_number, time_ms, change.target_user);
+        change.labels.into_iter().for_each(|key| self.add_label(key.handle, time_ms, key.label));
+        self.aliases.extend(change.aliases.into_iter().map(|it| (it.alias, it.key_id)));
+        let Some(page) = change.inventory else { return };
+        page.keys.into_iter().for_each(|key| self.add_label(key.handle, time_ms, key.label));
+        for user in page.cluster.into_iter().flat_map(|cluster| cluster.users) {
+            self.add_user(user.id, time_ms, user.name);
+        }
+    }
+
+    pub(super) fn add_user(&mut self, number: u32, time_ms: u64, name: String) {
+        if name.is_empty() {
+            return;
+        }
+        self.user_history.insert((name.to_ascii_lowercase(), number));
+        if number > 0 && self.users.get(&number).is_none_or(|(known, _)| *known <= time_ms) {
+            self.users.insert(number, (time_ms, name));
+        }
+    }
+
+    fn add_label(&mut self, handle: u64, time_ms: u64, label: String) {
+        let latest = self.labels.entry(handle).or_insert_with(|| (time_ms, label.clone()));
+        let mut other = (time_ms, label);
+        if latest.0 <= time_ms {
+            std::mem::swap(latest, &mut other);
+        }
+        if other.1 != latest.1 {
+            self.earlier_labels.insert((handle, other.1));
+        }
+    }
+
+    /// The numbers of all users who have had this name.
+    pub(super) fn users_named(&self, name: &str) -> impl Iterator<Item = u32> {
+        self.numbers_with(name).filter(|number| *number > 0)
+    }
+
+    /// Whether a record has this name, even if no user had it.
+    pub(super) fn mentions_user(&self, name: &str) -> bool {
+        self.numbers_with(name).next().is_some()
+    }
+
+    fn numbers_with(&self, name: &str) -> impl Iterator<Item = u32> {
+        let name = name.to_ascii_lowercase();
+        self.user_history.range((name.clone(), 0)..=(name, u32::MAX)).map(|(_, number)| *number)
+    }
+
+    /// All keys that have had this label, KMS id, alias or ARN, or KMIP id.
+    #[must_use]
+    pub fn keys_named(&self, name: &str) -> BTreeSet<u64> {
+        let resource = name.strip_prefix("arn:").and_then(|arn| arn.splitn(5, ':').nth(4));
+        let resource = resource.unwrap_or(name);
+        let aliased = self.aliases.iter().filter(|(alias, _)| alias == resource);
+        let mut kms_ids: BTreeSet<_> = aliased.map(|(_, id)| id.as_str()).collect();
+        kms_ids.insert(resource.strip_prefix("key/").unwrap_or(resource));
+        // The gateways label their keys `kms:ID`, `kms:ID:import` and `kmip/GROUP/ID`.
+        let is_named = |label: &str| {
+            let kms_id = label.strip_prefix("kms:").and_then(|rest| rest.split(':').next());
+            let kmip_id = label.strip_prefix("kmip/").and_then(|rest| rest.split_once('/'));
+            label == name
+                || kms_id.is_some_and(|id| kms_ids.contains(id))
+                || kmip_id.is_some_and(|(_, id)| id == name)
+        };
+        let latest = self.labels.iter().map(|(handle, (_, label))| (handle, label));
+        let all = latest.chain(self.earlier_labels.iter().map(|(handle, label)| (handle, label)));
+        all.filter(|(_, label)| is_named(label)).map(|(handle, _)| *handle).collect()
+    }
+
+    pub(super) fn has_key(&self, handle: u64) -> bool {
+        self.labels.contains_key(&handle)
+    }
+
+    pub(super) fn has_user(&self, number: u32) -> bool {
+        self.users.contains_key(&number)
+    }
+
+    /// A key's latest label.
+    #[must_use]
+    pub fn label(&self, handle: u64) -> Option<&str> {
+        self.labels.get(&handle).map(|(_, label)| label.as_str())
+    }
+
+    /// Adds `label` and `user_name` to a line about uses of one key.
+    pub(super) fn annotate(&self, line: &mut Map<String, Value>) {
+        let handle = line.get("key").and_then(Value::as_str).and_then(|key| key.strip_prefix("0x"));
+        let Some(handle) = handle.and_then(|key| u64::from_str_radix(key, 16).ok()) else { return };
+        let number = line.get("user").and_then(|user| u32::try_from(user.as_u64()?).ok());
+        let user = number.and_then(|number| self.users.get(&number));
+        line.extend(self.label(handle).map(|label| ("label".to_owned(), label.into())));
+        line.extend(user.map(|(_, name)| ("user_name".to_owned(), name.as_str().into())));
+    }
+
+    pub(super) fn some_labels(&self) -> String {
+        offer(self.labels.values())
+    }
+
+    pub(super) fn some_users(&self) -> String {
+        offer(self.users.values())
+    }
+}
+
+fn offer<'a>(names: impl Iterator<Item = &'a (u64, String)>) -> String {
+    let names: BTreeSet<_> = names.map(|(_, name)| name).filter(|name| !name.is_empty()).collect();
+    let first = names.iter().take(OFFERED_NAMES_MAX).map(|name| escape::line(name).to_string());
+    let first = first.collect::<Vec<_>>().join(", ");
+    match names.len() {
+        0 => "(they have none)".to_owned(),
+        1..=OFFERED_NAMES_MAX => first,
+        count => format!("{first} and {} more", count - OFFERED_NAMES_MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_found_by_each_name() {
+        let mut names = NameIndex::default();
+        for (handle, time_ms, label) in [
+            (1, 9, "new"),
+            (1, 5, "old"),
+            (2, 5, "kms:ab-12"),
+            (3, 6, "kms:ab-12"),
+            (4, 6, "kms:ab-123"),
+            (5, 6, "kmip/db/77-a"),
+        ] {
+            names.add_label(handle, time_ms, label.to_owned());
+        }
+        names.aliases.insert(("alias/a:b".to_owned(), "ab-12".to_owned()));
+        assert_eq!(names.label(1), Some("new"));
+        for (name, handles) in [
+            ("old", &[1][..]),
+            ("new", &[1]),
+            ("ab-12", &[2, 3]),
+            ("alias/a:b", &[2, 3]),
+            ("arn:aws:kms:eu-west-1:111122223333:key/ab-12", &[2, 3]),
+            ("arn:aws:kms:eu-west-1:111122223333:alias/a:b", &[2, 3]),
+            ("77-a", &[5]),
+            ("db", &[]),
+            ("", &[]),
+        ] {
+            assert_eq!(Vec::from_iter(names.keys_named(name)), handles, "{name}");
+        }
+    }
+
+    #[test]
+    fn reused_name_stands_for_both_users() {
+        let mut names = NameIndex::default();
+        for (number, name) in [(4, "App"), (7, "app"), (0, "stranger")] {
+            names.add_user(number, 1, name.to_owned());
+        }
+        assert_eq!(Vec::from_iter(names.users_named("app")), [4, 7]);
+        assert!(names.mentions_user("stranger") && names.users_named("stranger").next().is_none());
+        assert!(!names.mentions_user("ap"));
+    }
+}
