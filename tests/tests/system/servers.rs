@@ -51,12 +51,12 @@ fn stolen_directory_has_no_secret_and_needs_its_seal() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
 fn rotated_kit_ends_the_old_trust_and_keeps_every_key() {
     run("kit_rotation");
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn rotation_ends_or_names_each_way_in_of_a_leaver() {
     run("leaver");
 }
