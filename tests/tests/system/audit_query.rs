@@ -61,6 +61,8 @@ fn cluster_is_queried_by_name_with_exact_counts() {
     for (options, offer) in [
         ("--user payap", "crypto_user"),
         ("--key singer", "signer"),
+        ("--key 0x999 --strict", "check the handle"),
+        ("--user 999 --strict", "check the number"),
         ("--command delete", "destroy-object"),
         ("--since yesterday", "7d"),
         ("--archive nowhere", "no archived log"),
@@ -80,6 +82,11 @@ fn cluster_is_queried_by_name_with_exact_counts() {
         wait_until(options, || !records().is_empty());
         assert!(matches!(&records()[..], [one] if one["peer"].to_string().contains("127.")));
     }
+
+    region
+        .admin(&format!("user create --username 3 --role crypto-user --password {password}"))
+        .ok();
+    assert!(refusal(&region, "--user 3 --strict").contains("For the user with that name"));
 
     // Pruned records come from the archive, each once, also after the key's deletion.
     let archive = region.scratch.file("archive");

@@ -145,7 +145,10 @@ impl Coverage {
                     "{hsm_id}: its former log, of {head} records or more, was not read{cure}"
                 ),
                 Some(Some(end)) if end.record < head => {
-                    format!("{hsm_id}: records {} to {head} are not in the archive", end.record + 1)
+                    format!(
+                        "{hsm_id}: records {} to {head}, and any later ones, are not in the archive",
+                        end.record + 1
+                    )
                 }
                 // It may have used keys after its last run of the archive.
                 Some(Some(end)) if end.checkpoint_ms < until_ms => {
@@ -197,7 +200,7 @@ mod tests {
             Some(LogEnd { record: 4, checkpoint_ms: 9 }),
         );
         coverage.finish(&[], "");
-        let tail = "hsm-b: records 5 to 9 are not in the archive";
+        let tail = "hsm-b: records 5 to 9, and any later ones, are not in the archive";
         let crash = "hsm-a: up to 1024 uses lost at reboot 2";
         assert_eq!(coverage.gaps_since(50), ["unreadable", crash, tail]);
         assert_eq!(coverage.gaps_since(51), ["unreadable", tail]);

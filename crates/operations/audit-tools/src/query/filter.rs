@@ -149,14 +149,30 @@ impl RecordMatcher {
         })
     }
 
-    /// Says so if the filter's handle is also the label of other keys.
-    #[must_use]
-    pub fn ambiguous_handle(&self, names: &NameIndex) -> Option<String> {
-        let key = self.filter.key.as_ref().filter(|key| parse_handle(key).is_some())?;
-        let other = *names.keys_named(key).difference(&self.handles).next()?;
-        Some(format!(
-            "{key} was read as a handle. For the key with that label, give --key {other:#x}"
-        ))
+    /// Warns of each number in the filter that is also the name of another key or user.
+    pub fn ambiguous_numbers(&self, names: &NameIndex) -> impl Iterator<Item = String> {
+        let RecordFilter { key, user, .. } = &self.filter;
+        let key = key.as_ref().filter(|key| parse_handle(key).is_some()).and_then(|key| {
+            let other = *names.keys_named(key).difference(&self.handles).next()?;
+            Some(format!(
+                "{key} was read as a handle. For the key with that label, give --key {other:#x}"
+            ))
+        });
+        let user = user.as_ref().filter(|user| user.parse::<u32>().is_ok()).and_then(|user| {
+            let other = names.users_named(user).find(|other| !self.user_numbers.contains(other))?;
+            Some(format!(
+                "{user} was read as a number. For the user with that name, give --user {other}"
+            ))
+        });
+        key.into_iter().chain(user)
+    }
+
+    /// Warns of each number in the filter that is no known key's or user's.
+    pub fn unknown_numbers(&self, names: &NameIndex) -> impl Iterator<Item = String> {
+        let keys = self.handles.iter().filter(|handle| !names.has_key(**handle));
+        let users = self.user_numbers.iter().filter(|number| !names.has_user(**number));
+        let keys = keys.map(|handle| format!("the logs name no key {handle:#x}: check the handle"));
+        keys.chain(users.map(|number| format!("the logs name no user {number}: check the number")))
     }
 
     /// Whether a use of a key can match.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use serde_json::Value;
 use strongroom_audit::Record;
 use strongroom_audit_tools::login::connect;
 use strongroom_audit_tools::query::{
@@ -71,16 +72,22 @@ pub(super) fn run(options: QueryOptions) -> Result {
     } else {
         None
     };
+    let mut is_empty = true;
+    let print = |line: Value| {
+        is_empty = false;
+        print_line(&line)
+    };
     let mut coverage = match &source {
-        _ if summary => print_summary(&source, &matcher, &mut names)?,
-        RecordSource::Cluster(logs) => print_in_time_order(logs, &matcher, &mut names)?,
+        _ if summary => print_summary(&source, &matcher, &mut names, print)?,
+        RecordSource::Cluster(logs) => print_in_time_order(logs, &matcher, &mut names, print)?,
         _ => print_as_read(&source, &matcher, text)?,
     };
-    unnamed.into_iter().for_each(|warning| coverage.add_failure(warning));
-    let gaps = report(&coverage, &matcher);
-    if let Some(warning) = matcher.ambiguous_handle(&names) {
-        eprintln!("warning: {warning}");
+    let may_be_typo = is_empty && matches!(source, RecordSource::Cluster(_));
+    let unknown = matcher.unknown_numbers(&names).filter(|_| may_be_typo);
+    for warning in unnamed.into_iter().chain(matcher.ambiguous_numbers(&names)).chain(unknown) {
+        coverage.add_failure(warning);
     }
+    let gaps = report(&coverage, &matcher);
     if strict && gaps > 0 {
         bail!("the answer may be incomplete, as the warnings say");
     }
@@ -142,6 +149,7 @@ fn print_in_time_order(
     logs: &ClusterLogs,
     matcher: &RecordMatcher,
     names: &mut NameIndex,
+    print: impl FnMut(Value) -> Result,
 ) -> Result<Coverage> {
     let (mut order, mut progress) = (TimeOrder::default(), SearchProgress::new());
     let coverage = logs.read(|position, record| {
@@ -150,7 +158,7 @@ fn print_in_time_order(
         order.add(position, matcher.matching(&record))
     })?;
     drop(progress);
-    order.finish(names, |line| print_line(&line))?;
+    order.finish(names, print)?;
     Ok(coverage)
 }
 
@@ -158,6 +166,7 @@ fn print_summary(
     source: &RecordSource,
     matcher: &RecordMatcher,
     names: &mut NameIndex,
+    print: impl FnMut(Value) -> Result,
 ) -> Result<Coverage> {
     let (mut summary, mut progress) = (UseSummary::default(), SearchProgress::new());
     let coverage = source.read(|record| {
@@ -167,7 +176,7 @@ fn print_summary(
         Ok(())
     })?;
     drop(progress);
-    summary.lines(names).try_for_each(|line| print_line(&line))?;
+    summary.lines(names).try_for_each(print)?;
     Ok(coverage)
 }
 
