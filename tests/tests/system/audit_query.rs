@@ -86,7 +86,9 @@ fn cluster_is_queried_by_name_with_exact_counts() {
     region
         .admin(&format!("user create --username 3 --role crypto-user --password {password}"))
         .ok();
-    assert!(refusal(&region, "--user 3 --strict").contains("For the user with that name"));
+    assert!(
+        refusal(&region, "--user 3 --key signer --strict").contains("For the user with that name")
+    );
 
     // Pruned records come from the archive, each once, also after the key's deletion.
     let archive = region.scratch.file("archive");

@@ -117,7 +117,7 @@ impl RecordMatcher {
     /// # Errors
     /// If no key has that name.
     pub fn resolve(&mut self, names: &NameIndex) -> Result<BTreeSet<u64>> {
-        if let Some(user) = &self.filter.user {
+        if let Some(user) = self.filter.user.as_ref().filter(|_| self.user_numbers.is_empty()) {
             self.user_numbers.extend(names.users_named(user));
         }
         let Some(key) = self.filter.key.as_ref().filter(|_| self.handles.is_empty()) else {
@@ -161,7 +161,7 @@ impl RecordMatcher {
         let user = user.as_ref().filter(|user| user.parse::<u32>().is_ok()).and_then(|user| {
             let other = names.users_named(user).find(|other| !self.user_numbers.contains(other))?;
             Some(format!(
-                "{user} was read as a number. For the user with that name, give --user {other}"
+                "in uses of keys, {user} was read as a number. For the user with that name, give --user {other}"
             ))
         });
         key.into_iter().chain(user)
