@@ -40,7 +40,7 @@ fn seals_are_changed_rotated_and_lost() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn kms_seal_survives_outages_and_refuses_its_own_cluster() {
     run_with("seal_kms", |script| script.env("MOTO", moto_server()));
 }

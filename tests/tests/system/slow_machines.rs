@@ -83,7 +83,7 @@ fn cluster_is_created_on_slow_disks_and_keeps_its_leader() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn servers_are_set_up_on_slow_disks() {
     let disk = SlowDisk::new(if full() { 500 } else { 100 });
     crate::servers::run_with("slow_disks", |script| {
