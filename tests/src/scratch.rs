@@ -19,11 +19,15 @@ impl Scratch {
     /// If it can't be made: the test can't go on.
     #[must_use]
     pub fn new(name: &str) -> Self {
-        let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let path =
-            std::env::temp_dir().join(format!("strongroom-{name}-{}-{number}", std::process::id()));
-        fs::DirBuilder::new().mode(0o700).create(&path).expect("a scratch folder");
-        Self(path)
+        loop {
+            let (number, process) = (COUNT.fetch_add(1, Ordering::Relaxed), std::process::id());
+            let path = std::env::temp_dir().join(format!("strongroom-{name}-{process}-{number}"));
+            match fs::DirBuilder::new().mode(0o700).create(&path) {
+                // An earlier process with this id has left it: a folder in a static is never dropped.
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+                made => return made.map(|()| Self(path)).expect("a scratch folder"),
+            }
+        }
     }
 
     /// The folder's path.
