@@ -12,7 +12,7 @@ use strongroom_wire::message::{
     ApproveRequest, CancelRequest, DenyRequest, EnforceRequests, ListRequests, RequestInfo,
 };
 
-use super::review::Review;
+use super::review::ApprovalReview;
 use super::signing_key::{SignaturePurpose, SigningKey};
 use super::{PasswordPrompt, Session, files, request_words};
 use crate::error::{Error, Result, bail, usage};
@@ -139,8 +139,8 @@ fn find(session: &mut Session, id: u32) -> Result<RequestInfo> {
     reply.requests.into_iter().next().ok_or(Error::UnexpectedReply("ListRequests"))
 }
 
-fn described(request: &RequestInfo) -> Result<(Review, Value)> {
-    let (review, statement) = Review::of_request(&request.statement, None)?;
+fn described(request: &RequestInfo) -> Result<(ApprovalReview, Value)> {
+    let (review, statement) = ApprovalReview::of_request(&request.statement, None)?;
     let mut shown = progress(request);
     shown["action"] = json!(review.summary);
     shown["requester"] = json!(statement.requester);
@@ -192,7 +192,9 @@ fn sign(
     args: &ReviewArgs,
     prompt: &mut dyn PasswordPrompt,
 ) -> Result<ApproveRequest> {
-    Review::of_request(statement, args.data.as_deref())?.0.confirm(&args.signing, prompt)?;
+    ApprovalReview::of_request(statement, args.data.as_deref())?
+        .0
+        .confirm(&args.signing, prompt)?;
     let key = SigningKey::open(&args.signing.sign_with, prompt)?;
     let signature = key.sign(SignaturePurpose::Request, &signed_message(statement))?;
     Ok(ApproveRequest { id, public_key: key.public_key, signature })

@@ -16,7 +16,7 @@ use crate::grammar::SigningArgs;
 use crate::times;
 
 /// What a signature will allow.
-pub(super) struct Review {
+pub(super) struct ApprovalReview {
     /// One sentence.
     pub(super) summary: String,
     /// Names and values.
@@ -25,7 +25,7 @@ pub(super) struct Review {
     pub(super) hash: Vec<u8>,
 }
 
-impl Review {
+impl ApprovalReview {
     /// Decodes a request's statement. With `data` it fails unless the request is for that file.
     pub(super) fn of_request(
         bytes: &[u8],

@@ -12,7 +12,7 @@ use strongroom_crypto::Hash;
 use strongroom_wire::limits::APPROVAL_SIGNATURES_MAX;
 use strongroom_wire::message::{Approval, ApprovalSignature, QuorumService, SignerKey};
 
-use super::review::Review;
+use super::review::ApprovalReview;
 use super::signing_key::{SignaturePurpose, SigningKey};
 use super::{PasswordPrompt, request_words};
 use crate::attributes::parse_number;
@@ -145,7 +145,7 @@ pub(super) fn sign(
         ),
     ];
     let facts = facts.map(|(name, value)| (name.to_owned(), value)).into();
-    Review {
+    ApprovalReview {
         summary: format!("{user:?} can once {power}"),
         facts,
         hash: Hash::Sha256.digest(&data).to_vec(),

@@ -13,7 +13,7 @@ use crate::{Actor, Command, Entry, LoginId, Personality, Role, UserId};
 
 /// The state from which a log starts.
 #[derive(Clone, Copy, Debug)]
-enum Start {
+enum InitialState {
     Token,
     CloudHsm,
     KeepsDeletedKeys,
@@ -21,20 +21,25 @@ enum Start {
 }
 
 /// Random entries, mostly by actors that are logged in, after a set-up that makes them matter.
-fn log() -> impl Strategy<Value = (Start, Vec<Entry>)> {
-    let starts = vec![Start::Token, Start::CloudHsm, Start::KeepsDeletedKeys, Start::HasRequests];
+fn log() -> impl Strategy<Value = (InitialState, Vec<Entry>)> {
+    let starts = vec![
+        InitialState::Token,
+        InitialState::CloudHsm,
+        InitialState::KeepsDeletedKeys,
+        InitialState::HasRequests,
+    ];
     (prop::sample::select(starts), vec(entry(), 0..120))
 }
 
-fn vault(start: Start) -> TestVault {
+fn vault(start: InitialState) -> TestVault {
     match start {
-        Start::Token => TestVault::token().0,
-        Start::HasRequests => TestRequests::new().vault,
-        Start::CloudHsm | Start::KeepsDeletedKeys => {
+        InitialState::Token => TestVault::token().0,
+        InitialState::HasRequests => TestRequests::new().vault,
+        InitialState::CloudHsm | InitialState::KeepsDeletedKeys => {
             let mut vault = TestVault::cloudhsm();
             let alice = vault.crypto_user("alice");
             let admin = vault.admin();
-            if matches!(start, Start::KeepsDeletedKeys) {
+            if matches!(start, InitialState::KeepsDeletedKeys) {
                 super::deletion::keep_for(&mut vault, admin, 60);
                 for _ in 0..4 {
                     vault.object(alice, super::aes(Personality::CloudHsm));

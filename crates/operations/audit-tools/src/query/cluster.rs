@@ -8,7 +8,7 @@ use strongroom_client::{Call as _, Client};
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_wire::message::AuditStatusReply;
 
-use super::coverage::{Coverage, LogEnd, LogName};
+use super::coverage::{LogCoverage, LogEnd, LogName};
 use super::{NameIndex, in_file};
 use crate::archive::{ArchivedFile, short};
 use crate::{export, source};
@@ -104,8 +104,8 @@ impl ClusterLogs {
     pub fn read(
         &self,
         mut each: impl FnMut(&LogPosition<'_>, Record) -> Result,
-    ) -> Result<Coverage> {
-        let mut coverage = Coverage::default();
+    ) -> Result<LogCoverage> {
+        let mut coverage = LogCoverage::default();
         for (hsm_id, error) in &self.unread {
             coverage.add_failure(format!("{hsm_id} was not read: {error}"));
         }
@@ -184,7 +184,7 @@ impl ClusterLogs {
 /// Passes on the records of one log, whose parts may overlap or leave gaps.
 struct LogReader<'a> {
     position: LogPosition<'a>,
-    coverage: &'a mut Coverage,
+    coverage: &'a mut LogCoverage,
     each: &'a mut dyn FnMut(&LogPosition<'_>, Record) -> Result,
     /// Follows the description of a gap.
     cure: &'a str,

@@ -14,7 +14,7 @@ pub(super) type LogName = (String, String);
 
 /// What the logs that were read say about themselves and about each other.
 #[derive(Default)]
-pub struct Coverage {
+pub struct LogCoverage {
     /// For each log, the records that were read.
     pub read: Vec<String>,
     gaps: Vec<LogGap>,
@@ -47,7 +47,7 @@ struct LogGap {
     until_ms: u64,
 }
 
-impl Coverage {
+impl LogCoverage {
     /// The gaps that may have records from `since_ms` on.
     #[must_use]
     pub fn gaps_since(&self, since_ms: u64) -> Vec<String> {
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn gaps_before_the_period_are_left_out() {
-        let mut coverage = Coverage::default();
+        let mut coverage = LogCoverage::default();
         let crash = StartRecord { boot: 2, uses_lost_max: 1024, ..StartRecord::default() };
         coverage.add_record("hsm-a", &record(RecordKind::Start, &crash));
         coverage.add_failure("unreadable".to_owned());

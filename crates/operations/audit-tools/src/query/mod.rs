@@ -24,7 +24,7 @@ use strongroom_client::Client;
 use strongroom_provisioner::{Error, Result};
 
 pub use self::cluster::{ClusterLogs, LogPosition};
-pub use self::coverage::Coverage;
+pub use self::coverage::LogCoverage;
 pub use self::filter::{RecordFilter, RecordMatcher};
 pub use self::names::NameIndex;
 pub use self::summary::UseSummary;

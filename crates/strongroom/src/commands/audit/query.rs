@@ -7,7 +7,7 @@ use serde_json::Value;
 use strongroom_audit::Record;
 use strongroom_audit_tools::login::connect;
 use strongroom_audit_tools::query::{
-    self, ClusterLogs, Coverage, NameIndex, RecordMatcher, TimeOrder, UseSummary,
+    self, ClusterLogs, LogCoverage, NameIndex, RecordMatcher, TimeOrder, UseSummary,
 };
 use strongroom_client::Client;
 use strongroom_files::escape;
@@ -29,7 +29,7 @@ enum RecordSource {
 }
 
 impl RecordSource {
-    fn read(&self, mut each: impl FnMut(Record) -> Result) -> Result<Coverage> {
+    fn read(&self, mut each: impl FnMut(Record) -> Result) -> Result<LogCoverage> {
         match self {
             Self::Files(files) => {
                 files.iter().try_for_each(|path| query::in_file(path, &mut each))?
@@ -38,7 +38,7 @@ impl RecordSource {
             Self::Hsm(client, hsm_id) => query::on_hsm(client, hsm_id, None, false, each)?,
             Self::Cluster(logs) => return logs.read(|_, record| each(record)),
         }
-        Ok(Coverage::default())
+        Ok(LogCoverage::default())
     }
 }
 
@@ -136,7 +136,11 @@ fn resolve_names(
     Ok(matcher.unnamed(names, &used))
 }
 
-fn print_as_read(source: &RecordSource, matcher: &RecordMatcher, text: bool) -> Result<Coverage> {
+fn print_as_read(
+    source: &RecordSource,
+    matcher: &RecordMatcher,
+    text: bool,
+) -> Result<LogCoverage> {
     let mut progress = SearchProgress::new();
     source.read(|record| {
         let lines = matcher.matching(&record);
@@ -150,7 +154,7 @@ fn print_in_time_order(
     matcher: &RecordMatcher,
     names: &mut NameIndex,
     print: impl FnMut(Value) -> Result,
-) -> Result<Coverage> {
+) -> Result<LogCoverage> {
     let (mut order, mut progress) = (TimeOrder::default(), SearchProgress::new());
     let coverage = logs.read(|position, record| {
         progress.advance(false);
@@ -167,7 +171,7 @@ fn print_summary(
     matcher: &RecordMatcher,
     names: &mut NameIndex,
     print: impl FnMut(Value) -> Result,
-) -> Result<Coverage> {
+) -> Result<LogCoverage> {
     let (mut summary, mut progress) = (UseSummary::default(), SearchProgress::new());
     let coverage = source.read(|record| {
         progress.advance(false);
@@ -181,7 +185,7 @@ fn print_summary(
 }
 
 /// Says on standard error what was read, and what was not. Returns the number of gaps.
-fn report(coverage: &Coverage, matcher: &RecordMatcher) -> usize {
+fn report(coverage: &LogCoverage, matcher: &RecordMatcher) -> usize {
     coverage.read.iter().for_each(|log| eprintln!("read {}", escape::line(log)));
     let gaps = coverage.gaps_since(matcher.since_ms());
     gaps.iter().for_each(|gap| eprintln!("warning: {}", escape::line(gap)));

@@ -52,7 +52,7 @@ impl Replicator for RacingReplicator {
 }
 
 /// A second HSM, which loses a race against `race`.
-fn slower_hsm(team: &Team, race: impl FnOnce() + Send + 'static) -> Hsm {
+fn slower_hsm(team: &QuorumFixture, race: impl FnOnce() + Send + 'static) -> Hsm {
     let memory = || Arc::clone(&team.hsm.memory);
     let replicator = RacingReplicator { memory: memory(), race: Mutex::new(Some(Box::new(race))) };
     Hsm::of(memory(), Arc::new(replicator), Options::default())
@@ -62,7 +62,7 @@ fn slower_hsm(team: &Team, race: impl FnOnce() + Send + 'static) -> Hsm {
 fn request_is_not_spent_on_another_argument() {
     for instead in [create_user("dave", Role::Admin), delete_user("bob")] {
         is_refused_only_by(AttackGuard::RequestArguments, WAITS, || {
-            let mut admin = Team::with_admin_quorums().login("admin");
+            let mut admin = QuorumFixture::with_admin_quorums().login("admin");
             admin.file_approved(&delete_user("mallory"));
             forbidden(&mut admin, &instead)
         });
@@ -72,7 +72,7 @@ fn request_is_not_spent_on_another_argument() {
 #[test]
 fn request_is_not_spent_on_another_key() {
     is_refused_only_by(AttackGuard::RequestArguments, WAITS, || {
-        let team = Team::new();
+        let team = QuorumFixture::new();
         let ([test, production], mut alice) =
             ([0; 2].map(|_| team.key(shared(2, 2))), team.login("alice"));
         alice.file_approved(&share(test, "mallory", true));
@@ -83,7 +83,7 @@ fn request_is_not_spent_on_another_key() {
 #[test]
 fn request_is_not_spent_on_another_digest() {
     is_refused_only_by(AttackGuard::RequestArguments, WAITS, || {
-        let mut alice = Team::new().login("alice");
+        let mut alice = QuorumFixture::new().login("alice");
         alice.access = Some(shared(2, 2));
         let (_, key) = alice.pair(p256());
         alice.file_approved(&sign(key, mechanism(CKM_ECDSA), &[1; 32]));
@@ -94,7 +94,7 @@ fn request_is_not_spent_on_another_digest() {
 #[test]
 fn request_is_not_spent_by_another_user() {
     is_refused_only_by(AttackGuard::RequestRequester, WAITS, || {
-        let team = Team::new();
+        let team = QuorumFixture::new();
         let operation = decrypt(team.key(shared(2, 2)), mechanism(CKM_AES_ECB), &[7; 16]);
         team.login("alice").file_approved(&operation);
         forbidden(&mut team.login("bob"), &operation)
@@ -102,7 +102,7 @@ fn request_is_not_spent_by_another_user() {
 }
 
 /// Signatures for a request of admin's in `first` are delivered for an equal one in `second`.
-fn replay_signatures(first: &Team, second: &Team) -> Result<Vec<u8>, u64> {
+fn replay_signatures(first: &QuorumFixture, second: &QuorumFixture) -> Result<Vec<u8>, u64> {
     let operation = change_password("bob", Role::CryptoUser, None, b"the admin's choice");
     let (mut here, mut there) = (first.login("admin"), second.login("admin"));
     let id = here.file_approved(&operation);
@@ -118,14 +118,17 @@ fn replay_signatures(first: &Team, second: &Team) -> Result<Vec<u8>, u64> {
 #[test]
 fn signature_from_another_cluster_is_invalid() {
     is_refused_only_by(AttackGuard::RequestIdentity, CKR_SIGNATURE_INVALID, || {
-        replay_signatures(&Team::with_admin_quorums(), &Team::with_admin_quorums())
+        replay_signatures(
+            &QuorumFixture::with_admin_quorums(),
+            &QuorumFixture::with_admin_quorums(),
+        )
     });
 }
 
 #[test]
 fn signature_for_an_equal_request_is_invalid() {
     is_refused_only_by(AttackGuard::RequestIdentity, CKR_SIGNATURE_INVALID, || {
-        let team = Team::with_admin_quorums();
+        let team = QuorumFixture::with_admin_quorums();
         replay_signatures(&team, &team)
     });
 }
@@ -134,7 +137,7 @@ fn signature_for_an_equal_request_is_invalid() {
 fn request_does_not_run_twice() {
     for is_retry in [false, true] {
         is_refused_only_by(AttackGuard::RequestSingleUse, WAITS, || {
-            let team = Team::new();
+            let team = QuorumFixture::new();
             let (key, mut alice) = (team.key(shared(2, 2)), team.login("alice"));
             alice.file_approved(&cmac(key));
             alice.run(&cmac(key)).unwrap();
@@ -147,7 +150,7 @@ fn request_does_not_run_twice() {
 #[test]
 fn request_does_not_run_on_two_hsms_at_once() {
     is_refused_only_by(AttackGuard::RequestSingleUse, CKR_FUNCTION_FAILED, || {
-        let team = Team::new();
+        let team = QuorumFixture::new();
         let (key, mut alice) = (team.key(shared(2, 2)), team.login("alice"));
         alice.file_approved(&cmac(key));
         let slower = slower_hsm(&team, move || drop(alice.run(&cmac(key)).unwrap()));
@@ -158,7 +161,7 @@ fn request_does_not_run_on_two_hsms_at_once() {
 #[test]
 fn approval_of_a_deleted_admin_does_not_count() {
     is_refused_only_by(AttackGuard::RequestApprovals, WAITS, || {
-        let team = Team::with_admin_quorums();
+        let team = QuorumFixture::with_admin_quorums();
         let (mut admin, operation) = (team.login("admin"), create_user("dave", Role::Admin));
         let id = admin.file(&operation);
         for name in ["admin", "adam"] {
@@ -172,7 +175,7 @@ fn approval_of_a_deleted_admin_does_not_count() {
 #[test]
 fn approver_who_is_removed_during_the_run_does_not_count() {
     is_refused_only_by(AttackGuard::RequestApprovals, CKR_KEY_FUNCTION_NOT_PERMITTED, || {
-        let team = Team::new();
+        let team = QuorumFixture::new();
         let (key, mut alice) = (team.key(shared(1, 2)), team.login("alice"));
         let id = alice.file_approved(&cmac(key));
         assert_eq!(alice.request_info(id).quorums[0].approved_by, ["alice", "bob"]);
@@ -184,7 +187,7 @@ fn approver_who_is_removed_during_the_run_does_not_count() {
 #[test]
 fn admin_gains_no_vote_by_taking_over_named_approvers() {
     is_refused_only_by(AttackGuard::PinnedApproverKeys, CKR_ACTION_PROHIBITED, || {
-        let team = Team::new();
+        let team = QuorumFixture::new();
         let key = team.key(named(&["bob", "carol"]));
         let take_over = |name| {
             let (password, mut client) = (b"the admin's choice", team.hsm.client());
@@ -205,7 +208,7 @@ fn admin_gains_no_vote_by_taking_over_named_approvers() {
 
 #[test]
 fn signature_by_the_scheme_of_tokens_and_mfa_is_invalid() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (key, mut bob) = (team.key(shared(2, 2)), team.login("bob"));
     rsa_key(0).register(&mut bob);
     let id = bob.file(&cmac(key));
@@ -219,7 +222,7 @@ fn signature_by_the_scheme_of_tokens_and_mfa_is_invalid() {
 
 #[test]
 fn token_does_not_replace_approvers_or_delete_a_key() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let signers = [("dave", rsa_key(0)), ("erin", rsa_key(1))];
     for (name, signer) in signers {
         team.login("admin").done(create_user(name, Role::CryptoUser));

@@ -11,7 +11,7 @@ use crate::support::*;
 
 #[test]
 fn owner_and_users_have_no_vote_unless_named() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let shared_users = vec!["bob".to_owned()];
     let key = team.key(KeyAccess { shared_users, ..named(&["ada", "carol"]) });
     let mut alice = team.login("alice");
@@ -28,7 +28,7 @@ fn owner_and_users_have_no_vote_unless_named() {
 
 #[test]
 fn approver_keeps_its_key_until_it_is_renewed() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (key, mut alice) = (team.key(named(&["ada", "bob", "carol"])), team.login("alice"));
     let (old, new) = (ApproverKey::of("carol"), ApproverKey::of("carol's new key"));
     new.register(&mut team.login("carol")).unwrap();
@@ -50,7 +50,7 @@ fn approver_keeps_its_key_until_it_is_renewed() {
 
 #[test]
 fn key_that_is_registered_after_the_approval_is_not_named() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (key, mut alice) = (team.key(named(&["bob", "carol"])), team.login("alice"));
     let add = set_approvers(key, &["bob", "carol", "mallory"], &[]);
     let id = alice.file_approved(&add);
@@ -60,7 +60,7 @@ fn key_that_is_registered_after_the_approval_is_not_named() {
 
 #[test]
 fn approvers_are_set_for_all_versions() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (first, mut alice) = (team.key(shared(2, 2)), team.login("alice"));
     team.run("alice", &Operation::RotateKey(RotateKey { handle: first }));
     let newest = alice.find(template(&[]), 9)[0];
@@ -74,7 +74,7 @@ fn approvers_are_set_for_all_versions() {
 
 #[test]
 fn needed_approver_cannot_be_deleted() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let key = team.key(named(&["bob", "carol", "mallory"]));
     let mut admin = team.login("admin");
     admin.done(delete_user("mallory"));
@@ -92,7 +92,7 @@ fn needed_approver_cannot_be_deleted() {
 
 #[test]
 fn undeleted_key_has_its_approvers_again() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (mut admin, mut alice) = (team.login("admin"), team.login("alice"));
     admin.done(Operation::SetDeletionPolicy(SetDeletionPolicy { keep_seconds: 3600 }));
     let key = team.key(named(&["bob", "carol"]));
@@ -113,7 +113,7 @@ fn undeleted_key_has_its_approvers_again() {
 
 #[test]
 fn approvers_who_cannot_protect_a_key_are_refused() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     team.login("admin").done(create_user("dave", Role::CryptoUser));
     ApproverKey::of("bob").register(&mut team.login("mallory")).unwrap();
     let (mut alice, two) = (team.login("alice"), || named(&["bob", "carol"]));

@@ -17,7 +17,7 @@ fn deny(id: u32) -> Operation {
 
 #[test]
 fn request_expires_after_a_day_and_housekeeping_removes_it() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let key = team.key(shared(2, 2));
     let id = team.login("alice").file_approved(&cmac(key));
     pass_ms(DAY_MS - 1);
@@ -36,7 +36,7 @@ fn request_expires_after_a_day_and_housekeeping_removes_it() {
 
 #[test]
 fn approved_request_survives_a_restart() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let key = team.key(named(&["bob", "carol"]));
     team.login("alice").file_approved(&cmac(key));
     team.hsm.restart().alice().run(&cmac(key)).unwrap();
@@ -44,7 +44,7 @@ fn approved_request_survives_a_restart() {
 
 #[test]
 fn retry_of_a_requested_change_gets_its_first_result() {
-    let team = Team::with_admin_quorums();
+    let team = QuorumFixture::with_admin_quorums();
     let (mut admin, create) = (team.login("admin"), create_user("dave", Role::CryptoUser));
     admin.file_approved(&create);
     admin.run(&create).unwrap();
@@ -55,7 +55,7 @@ fn retry_of_a_requested_change_gets_its_first_result() {
 
 #[test]
 fn user_can_have_32_requests() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (key, mut alice) = (team.key(shared(2, 2)), team.login("alice"));
     let ids = [0; REQUESTS_PER_USER_MAX].map(|_| alice.file_another(&cmac(key)));
     alice.assert_refused(&share(key, "mallory", true), "32 open requests");
@@ -72,7 +72,7 @@ fn user_can_have_32_requests() {
 
 #[test]
 fn reason_and_lifetime_are_bounded() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (key, mut alice) = (team.key(shared(2, 2)), team.login("alice"));
     let intent = |bytes, lifetime_seconds| {
         Some(RequestIntent { reason: "x".repeat(bytes), lifetime_seconds, id: None })
@@ -87,7 +87,7 @@ fn reason_and_lifetime_are_bounded() {
 
 #[test]
 fn denial_holds_until_the_requester_cancels() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (key, mut alice) = (team.key(named(&["bob", "carol", "ada"])), team.login("alice"));
     let (id, mut ada) = (alice.file_approved(&cmac(key)), team.login("ada"));
     assert_eq!(alice.refused(deny(id)), CKR_ACTION_PROHIBITED);
@@ -105,7 +105,7 @@ fn denial_holds_until_the_requester_cancels() {
 
 #[test]
 fn user_cannot_deny_its_own_removal() {
-    let team = Team::with_admin_quorums();
+    let team = QuorumFixture::with_admin_quorums();
     let (by_users, by_names) = (team.key(shared(2, 2)), team.key(named(&["bob", "carol", "ada"])));
     let reset = change_password("adam", Role::Admin, None, b"another password");
     for (requester, operation, removed, other) in [
@@ -122,7 +122,7 @@ fn user_cannot_deny_its_own_removal() {
 
 #[test]
 fn others_only_learn_the_number_of_requests() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (key, mut alice) = (team.key(shared(2, 2)), team.login("alice"));
     let id = alice.file(&cmac(key));
     let approval = ApproverKey::of("bob").approval(&alice.request_info(id));
@@ -138,7 +138,7 @@ fn others_only_learn_the_number_of_requests() {
 
 #[test]
 fn request_ends_with_its_key_or_its_requester() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let key = team.key(shared(2, 2));
     let [hers, _] = ["alice", "bob"].map(|name| team.as_user(name, |it| it.file(&cmac(key))));
     team.login("admin").done(delete_user("bob"));

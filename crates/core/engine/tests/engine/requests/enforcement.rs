@@ -13,8 +13,8 @@ fn enforce(enforced: bool) -> Operation {
     Operation::EnforceRequests(EnforceRequests { enforced })
 }
 
-fn enforcing() -> Team {
-    let team = Team::with_admin_quorums();
+fn enforcing() -> QuorumFixture {
+    let team = QuorumFixture::with_admin_quorums();
     team.run("admin", &enforce(true));
     team
 }
@@ -29,11 +29,11 @@ fn drop_signing_key(name: &str) -> Operation {
 #[test]
 fn enforcement_needs_an_admin_both_values_and_enough_keys() {
     for service in [QuorumService::User, QuorumService::Quorum] {
-        let mut admin = Team::new().login("admin");
+        let mut admin = QuorumFixture::new().login("admin");
         admin.done(quorum_value(service, 2));
         admin.assert_refused(&enforce(true), "values of at least 2");
     }
-    let team = Team::with_admin_quorums();
+    let team = QuorumFixture::with_admin_quorums();
     team.login("alice").assert_refused(&enforce(true), "only an admin");
     team.login("adam").done(drop_signing_key("adam"));
     // Two admins with one key have one vote.
@@ -43,7 +43,7 @@ fn enforcement_needs_an_admin_both_values_and_enough_keys() {
 
 #[test]
 fn enforcement_refuses_tokens_until_it_is_turned_off() {
-    let team = Team::with_admin_quorums();
+    let team = QuorumFixture::with_admin_quorums();
     let (key, mut alice) = (team.key(shared(2, 2)), team.login("alice"));
     rsa_key(0).register(&mut alice);
     rsa_key(1).register(&mut team.login("bob"));

@@ -40,7 +40,12 @@ fn run_once_as(
     outcome
 }
 
-fn run_once(team: &Team, name: &str, action: &str, operation: Operation) -> Option<Outcome> {
+fn run_once(
+    team: &QuorumFixture,
+    name: &str,
+    action: &str,
+    operation: Operation,
+) -> Option<Outcome> {
     run_once_as(|| team.login(name), (action, 1), &operation)
 }
 
@@ -68,7 +73,7 @@ fn set_attribute(handle: u64, kind: u64, value: &[u8]) -> Operation {
 }
 
 /// Extracts a key, or for handle 0 a user, for a clone.
-fn extract(team: &Team, handle: u64, user: &str) -> Operation {
+fn extract(team: &QuorumFixture, handle: u64, user: &str) -> Operation {
     let Ok(Some(Outcome::MaskingKeys(MaskingKeysReply { fingerprints, cluster_id }))) =
         team.hsm.admin().call(Operation::MaskingKeys(MaskingKeys {}))
     else {
@@ -82,7 +87,7 @@ fn extract(team: &Team, handle: u64, user: &str) -> Operation {
 
 #[test]
 fn uses_of_a_secret_key_run_once() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let handle = team.key(shared(2, 2));
     let run = |action, operation| run_once(&team, "bob", action, operation);
     let (mac_mechanism, ecb) = (|| mechanism(CKM_AES_CMAC), || mechanism(CKM_AES_ECB));
@@ -105,7 +110,7 @@ fn uses_of_a_secret_key_run_once() {
 
 #[test]
 fn wrap_with_two_quorum_keys_is_one_request() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (wrapping, target) = (team.key(shared(2, 2)), team.key(named(&["ada", "mallory"])));
     let kwp = || mechanism(CKM_AES_KEY_WRAP_KWP);
     let operation = wrap(wrapping, kwp(), target);
@@ -130,7 +135,7 @@ fn wrap_with_two_quorum_keys_is_one_request() {
 
 #[test]
 fn derivation_and_decapsulation_run_once() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let handle = team.key(shared(2, 2));
     let parameter = EncryptDataParameter { iv: Vec::new(), data: vec![7; 32] };
     let derive = DeriveKey {
@@ -158,7 +163,7 @@ fn derivation_and_decapsulation_run_once() {
 
 #[test]
 fn shared_wallet_child_waits_for_the_approvers_of_its_seed() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let mut alice = team.login("alice");
     alice.access = Some(named(&["ada", "carol"]));
     let root = seed(&mut alice, &[]);
@@ -177,7 +182,7 @@ fn shared_wallet_child_waits_for_the_approvers_of_its_seed() {
 
 #[test]
 fn changes_of_a_key_run_once() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     type Change = fn(u64) -> Operation;
     let changes: [(&str, Change); 8] = [
         ("set-meta", |key| set_attribute(key, CKA_LABEL, b"renamed")),
@@ -202,7 +207,7 @@ fn changes_of_a_key_run_once() {
 
 #[test]
 fn admin_needs_named_approvers_to_trust_a_key() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let mut alice = team.login("alice");
     alice.access = Some(named(&["bob", "carol"]));
     let key = alice.object(aes(&[(CKA_WRAP, TRUE)]));
@@ -212,7 +217,7 @@ fn admin_needs_named_approvers_to_trust_a_key() {
 
 #[test]
 fn transfer_by_an_admin_is_one_request_for_all_quorums() {
-    let team = Team::with_admin_quorums();
+    let team = QuorumFixture::with_admin_quorums();
     let keys = [0; 3].map(|_| team.key(named(&["bob", "carol"])));
     let admin = || team.login("admin");
     run_once_as(admin, ("transfer-keys", 2), &transfer(keys[0], "mallory"));
@@ -228,7 +233,8 @@ fn transfer_by_an_admin_is_one_request_for_all_quorums() {
 
 #[test]
 fn replication_by_an_admin_needs_named_approvers_and_both_clusters() {
-    let (source, clone) = (Team::with_admin_quorums(), Team::with_admin_quorums());
+    let (source, clone) =
+        (QuorumFixture::with_admin_quorums(), QuorumFixture::with_admin_quorums());
     let key = source.key(named(&["bob", "carol"]));
     let extracted =
         run_once_as(|| source.login("admin"), ("extract-masked", 2), &extract(&clone, key, ""));
@@ -251,7 +257,7 @@ fn replication_by_an_admin_needs_named_approvers_and_both_clusters() {
 
 #[test]
 fn changes_of_users_and_deleted_keys_run_once() {
-    let team = Team::with_admin_quorums();
+    let team = QuorumFixture::with_admin_quorums();
     let run = |action, operation| run_once(&team, "admin", action, operation);
     let policy = SetDeletionPolicy { keep_seconds: 3600 };
     run("set-deletion-policy", Operation::SetDeletionPolicy(policy));
@@ -282,7 +288,7 @@ fn changes_of_users_and_deleted_keys_run_once() {
 
 #[test]
 fn changes_of_login_trust_run_once() {
-    let team = Team::with_admin_quorums();
+    let team = QuorumFixture::with_admin_quorums();
     let run = |action, operation| run_once(&team, "admin", action, operation);
     let key = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
     let (x, y) = key.public_key().as_ref()[1..].split_at(32);
@@ -308,7 +314,7 @@ fn changes_of_login_trust_run_once() {
 #[test]
 fn changes_of_the_cluster_run_once() {
     use Operation as Op;
-    let team = Team::with_admin_quorums();
+    let team = QuorumFixture::with_admin_quorums();
     let run = |action, operation| run_once(&team, "admin", action, operation);
     let anchor = RegisterTrustAnchor { certificate: "PEM".into() };
     run("register-trust-anchor", Op::RegisterTrustAnchor(anchor));
@@ -352,7 +358,7 @@ fn changes_of_the_cluster_run_once() {
 
 #[test]
 fn operation_without_a_quorum_just_runs() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let key = team.key(shared(2, 1));
     team.login("alice").run(&cmac(key)).unwrap();
     team.login("admin").run(&create_user("dave", Role::CryptoUser)).unwrap();
@@ -363,7 +369,7 @@ fn operation_without_a_quorum_just_runs() {
 fn requests_need_level_4() {
     let hsm = Hsm::active();
     hsm.admin().done(create_user("carol", Role::CryptoUser));
-    let team = Team { hsm };
+    let team = QuorumFixture { hsm };
     team.hsm.memory.system(strongroom_vault::Command::RaiseLevel { level: 3 });
     let key = team.key(shared(2, 2));
     let (mut alice, mut admin) = (team.login("alice"), team.login("admin"));

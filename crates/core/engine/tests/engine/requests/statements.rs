@@ -23,7 +23,7 @@ fn contains(bytes: &[u8], part: &[u8]) -> bool {
 
 #[test]
 fn statement_names_cluster_requester_key_and_expiry() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (key, mut bob) = (team.key(shared(2, 3)), team.login("bob"));
     let reason = "the monthly report".to_owned();
     bob.intent = Some(RequestIntent { reason: reason.clone(), lifetime_seconds: 60, id: None });
@@ -37,7 +37,7 @@ fn statement_names_cluster_requester_key_and_expiry() {
 
 #[test]
 fn password_is_bound_and_not_shown() {
-    let team = Team::with_admin_quorums();
+    let team = QuorumFixture::with_admin_quorums();
     let mut admin = team.login("admin");
     let reset = |password| change_password("bob", Role::CryptoUser, None, password);
     let id = admin.file_approved(&reset(SECRET));
@@ -50,7 +50,7 @@ fn password_is_bound_and_not_shown() {
 
 #[test]
 fn secret_data_is_shown_as_a_salted_hash() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (key, mut alice) = (team.key(shared(2, 2)), team.login("alice"));
     let (ecb, mac) = (|| mechanism(CKM_AES_ECB), || mechanism(CKM_AES_CMAC));
     for operation in [
@@ -74,7 +74,7 @@ fn secret_data_is_shown_as_a_salted_hash() {
 fn signed_data_is_shown_if_it_is_a_digest_or_can_be_parsed() {
     // A TBSCertList without issuer and entries.
     let crl = b"\x30\x1b\x02\x01\x01\x30\x05\x06\x03\x2b\x65\x70\x30\x00\x17\x0d260101000000Z";
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let mut alice = team.login("alice");
     alice.access = Some(shared(2, 2));
     let (_, key) = alice.pair(p256());
@@ -95,7 +95,7 @@ fn signed_data_is_shown_if_it_is_a_digest_or_can_be_parsed() {
 #[test]
 fn each_key_type_approves() {
     let ecdsa = |curve| ApproverKey::Ecdsa(EcdsaKeyPair::generate(curve).unwrap());
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (handle, mut bob) = (team.key(shared(2, 2)), team.login("bob"));
     for key in [
         ApproverKey::Rsa(rsa_key(0)),
@@ -124,7 +124,7 @@ fn each_key_type_approves() {
 
 #[test]
 fn user_with_two_keys_and_key_with_two_users_count_once() {
-    let team = Team::new();
+    let team = QuorumFixture::new();
     let (handle, mut bob) = (team.key(shared(2, 2)), team.login("bob"));
     let (rsa, curve) = (ApproverKey::Rsa(rsa_key(0)), ApproverKey::of("bob"));
     rsa.register(&mut bob).unwrap();

@@ -26,11 +26,11 @@ const CRYPTO_USERS: [&str; 4] = ["alice", "bob", "carol", "mallory"];
 
 /// The users of [`ADMINS`] and [`CRYPTO_USERS`], each with the key [`ApproverKey::of`] its name. Nobody is logged in
 /// but `admin`.
-pub(crate) struct Team {
+pub(crate) struct QuorumFixture {
     pub(crate) hsm: Hsm,
 }
 
-impl Team {
+impl QuorumFixture {
     pub(crate) fn new() -> Self {
         let memory = Hsm::raised().memory;
         let options = Options { host: Arc::new(FakeHost::default()), ..Options::default() };
