@@ -149,5 +149,6 @@ pub(super) fn backup(data: &[u8]) -> bool {
 }
 
 pub(super) fn backup_seeds() -> Vec<Vec<u8>> {
-    vec![fuzzing::backup_of(&[b"secrets", b"one", b"two"]), fuzzing::backup_of(&[b"alone"])]
+    let secrets = strongroom_store::ClusterSecrets::generate().expect("new secrets").to_bytes();
+    vec![fuzzing::backup_of(&[secrets.as_bytes(), b"one", b"two"]), fuzzing::backup_of(&[b"alone"])]
 }

@@ -51,7 +51,9 @@ pub fn newcomer(statement: &[u8], signature: &[u8]) -> Result<(), String> {
 #[must_use]
 pub fn backup(data: &[u8]) -> bool {
     let Some((key, backup)) = data.split_first_chunk::<32>() else { return false };
-    crate::backup::is_readable(backup, &strongroom_crypto::SecretBytes::copied(key))
+    let key = strongroom_crypto::SecretBytes::copied(key);
+    let _ = crate::is_backup_of_appliances(backup, &key);
+    crate::backup::is_readable(backup, &key)
 }
 
 /// Makes an input for [`backup`].

@@ -47,7 +47,7 @@ mod softhsm2;
 
 pub use backup::{
     BACKUP_HEAD_BYTES_MAX, BackupDescription, BackupError, DomainDescription, NO_BACKUP_RECIPIENT,
-    describe_backup, read_backup_description,
+    describe_backup, is_backup_of_appliances, read_backup_description,
 };
 pub use backup::{
     BACKUP_KEY_FILE, BACKUP_KEY_SEAL_FILE, ensure_backup_key, open_backup_file_key, open_backup_key,

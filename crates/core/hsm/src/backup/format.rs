@@ -315,7 +315,7 @@ impl<R: Read> BackupPartReader<R> {
         Self { file, key, ended: false }
     }
 
-    fn part(&mut self) -> Result<SecretBytes, BackupError> {
+    pub(super) fn part(&mut self) -> Result<SecretBytes, BackupError> {
         let mut last = [0];
         self.file.read_exact(&mut last)?;
         let last = match last {

@@ -9,7 +9,7 @@
 //! - the recovery kit of a cluster of servers. It stays with the owner, who passes on one file's key at a time.
 //!
 //! [`format`] is the file, [`recipients`] its key, [`writer`] creates it, [`restore`], [`comparison`] and [`search`] read it.
-//! A restore begins a [`lineage`], or makes a [`copy`].
+//! A restore begins a [`lineage`], or makes a [`copy`]. [`origin`] tells whether a backup is of appliances.
 //! Specified in `docs/spec/backup.md`. A restore checks all of a backup before it changes anything.
 
 mod backup_key;
@@ -17,6 +17,7 @@ mod comparison;
 mod copy;
 mod format;
 pub(crate) mod lineage;
+mod origin;
 mod recipients;
 mod restore;
 mod search;
@@ -40,6 +41,7 @@ use strongroom_wire::backup::{BackupContents, BackupPart, GiveBackupPart};
 pub use format::{
     BACKUP_HEAD_BYTES_MAX, BackupDescription, BackupError, DomainDescription, NO_BACKUP_RECIPIENT,
 };
+pub use origin::is_backup_of_appliances;
 pub(crate) use restore::discard_interrupted_restore;
 pub(crate) use writer::BackupWriter;
 

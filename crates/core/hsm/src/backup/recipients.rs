@@ -12,11 +12,11 @@ use crate::hsm::Hsm;
 /// The region's HSMs; the security domain; the cluster itself; the recovery kit.
 pub(super) const REGION: u32 = 1;
 pub(super) const DOMAIN: u32 = 2;
-const CLUSTER: u32 = 3;
+pub(super) const CLUSTER: u32 = 3;
 pub(super) const KIT: u32 = 4;
 /// In place of [`CLUSTER`], under the log key. Clones and former members may have the masking key, but no backup has
 /// the log key.
-const MEMBERS: u32 = 5;
+pub(super) const MEMBERS: u32 = 5;
 
 /// The HPKE `info` of the backup key.
 const INFO: &[u8] = b"strongroom backup 1";

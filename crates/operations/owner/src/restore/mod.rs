@@ -4,15 +4,15 @@
 //! reports what is in it. Only if that is the owner's, and the owner agrees, does it restore (`transfer`).
 //!
 //! The result is a *successor*, with the old cluster's id and kit and a new key, or a `copy` with all of its own.
-//! `source` and `newest` find the backup, `origin` tells whether it is of appliances, and `record` lets you repeat the command.
+//! `source` and `newest` find the backup, and `record` lets you repeat the command.
 
 mod copy;
 mod newest;
-mod origin;
 mod record;
 mod source;
 mod transfer;
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use strongroom_aws::storage::StorageLocation;
@@ -23,7 +23,7 @@ use strongroom_planner::{Command, SetupRequest};
 use strongroom_protocols::server::{ServerReply, ServerRequest, server_fingerprint};
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::{ServerClient, other_clusters};
-use strongroom_provisioner::{Progress, Result, bail};
+use strongroom_provisioner::{Error, Progress, Result, bail};
 
 pub use self::copy::CopySettings;
 use self::copy::MaskingKeySource;
@@ -320,7 +320,9 @@ impl RestoreCommand<'_> {
         if self.is_onto_appliances || self.settings.onto_ordinary_servers {
             return Ok(());
         }
-        let is_of_appliances = origin::is_of_appliances(&source.file, file_key);
+        let file = File::open(&source.file).map_err(Error::file(&source.file))?;
+        let is_of_appliances = strongroom_hsm::is_backup_of_appliances(file, file_key)
+            .map_err(|it| Error::InvalidBackup(it.to_string()));
         if is_of_appliances.map_err(|it| source.with_earlier_backup(it, self.settings))? {
             bail!(
                 "nothing was restored, because {} is the backup of a cluster that takes appliances only. Add --appliance \
