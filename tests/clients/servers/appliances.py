@@ -120,6 +120,13 @@ with case("a new appliance inherits the settings"):
     assert "SECONDKEY" in (second.dir / "appliance.json").read_text()
     assert_appliances("prod", [first, second], was_ordinary=False)
 
+with case("a wrong access key stops appliance set before the last member that backs up"):
+    starts = len(first.states) + len(second.states)
+    refused("cannot write to the bucket", "appliance", "set", "--dir", "prod", *KIT, *credentials("WRONGKEY"))
+    assert len(first.states) + len(second.states) == starts + 1
+    assert strongroom("appliance", "set", "--dir", "prod", *KIT, *credentials("SECONDKEY")).count("restarted with") == 1
+    assert_appliances("prod", [first, second], was_ordinary=False)
+
 with case("status shows init's report of a changed disk, until it is undone"):
     (first.files / "disk-changed").write_text("the boot image has changed")
     [problem] = wait_for("the problem", lambda: problems("prod", "seal-failing"))

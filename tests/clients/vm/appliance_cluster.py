@@ -19,6 +19,7 @@ import threading
 import time
 from contextlib import contextmanager
 from pathlib import Path
+from urllib.request import ProxyHandler, build_opener
 
 import boto3
 from appliance_guest import SERVER_PORT, make_image
@@ -35,6 +36,8 @@ HOST = "192.0.2.1"
 ADDRESSES = {"s3.example": HOST} | {f"hsm{number}.example": f"{HOST}{number}" for number in range(1, 5)}
 S3_PORT = 9000
 NTP_EPOCH_SECONDS = 2208988800
+# So that the guests have something to correct, though less than `status` reports.
+SNTP_LAG_SECONDS = 3
 KIT = "--passphrase-file passphrase"
 ADMIN = "--admin-password-file admin-password"
 # These options stand in for the answers to the commands' questions.
@@ -93,7 +96,7 @@ def answer_dns(request):
 
 
 def answer_sntp(request):
-    now = struct.pack(">Q", int((time.time() + NTP_EPOCH_SECONDS) * 2**32))
+    now = struct.pack(">Q", int((time.time() + NTP_EPOCH_SECONDS - SNTP_LAG_SECONDS) * 2**32))
     return b"\x24\x01\x04\xec" + bytes(8) + b"GPS\0" + now + request[40:48] + now + now
 
 
@@ -242,7 +245,10 @@ def create_cluster():
     shell(f"strongroom backup drill --dir prod {KIT}")
     sources = {line.split()[0] for line in follow("strongroom logs").splitlines()}
     assert sources == {"system", "server", "hsm", "kms", "kmip"}, sources
-    step("they are verified, sign, and pass a drill")
+    assert all("moved the clock by" in it.read_text("latin-1") for it in FILES.glob("hsm?/console.log"))
+    metrics = build_opener(ProxyHandler({})).open("http://hsm1.example:9226/metrics", timeout=60).read().decode()
+    assert 14e9 < float(re.search(r"^strongroom_hsm_audit_log_bytes_max\S* (\S+)", metrics, re.M)[1]) < 16e9, "half of the volume"
+    step("they are verified, take the time, sign, and pass a drill")
 
 
 def lose_power(gateway_keys):

@@ -1,5 +1,6 @@
-"""One unclaimed appliance: both ways to its address, a power cut, the power button, a damaged seal, and another TPM."""
+"""One unclaimed appliance: its build, both ways to its address, a power cut, the power button, a damaged seal, another TPM, and qcow2."""
 
+import filecmp
 import os
 import subprocess
 from pathlib import Path
@@ -40,9 +41,16 @@ def serve_dhcp(address):
         return subprocess.Popen(["busybox", "udhcpd", "-f", "udhcpd.conf"], stdout=log, stderr=log)
 
 
+def acknowledgements():
+    return Path("udhcpd.log").read_text().count("sending ACK")
+
+
 os.chdir(os.environ["WORK_DIR"])
 if not Path("appliance.img").exists():
     make_image("appliance", STRONGROOM.parent)
+make_image("again", STRONGROOM.parent)
+assert all(filecmp.cmp(f"appliance.{it}", f"again.{it}", shallow=False) for it in ["img", "qcow2"])
+step("two builds gave the same bytes")
 isolate()
 
 Path("token").write_text("a token of enough characters\n")
@@ -73,7 +81,14 @@ assert len(guest.printed_token()) == 32
 assert head(guest.disk)[128 << 20:] != before[128 << 20:], "an unclaimed server kept its volume"
 step("is new again under another TPM, and got its address by DHCP")
 
-wait_for("two renewals", lambda: Path("udhcpd.log").read_text().count("sending ACK") >= 3)
+guest.cut_power()
+guest.disk = Path("again.qcow2").resolve()
+guest.power_on()
+assert guest.wait_for_server() == "new" and len(guest.printed_token()) == 32
+step("the qcow2 image boots without a configuration")
+
+earlier = acknowledgements()
+wait_for("two renewals", lambda: acknowledgements() >= earlier + 2)
 assert "gave up the address" not in guest.console()
 dhcp.kill()
 guest.wait_for_console("gave up the address")

@@ -127,6 +127,7 @@ fn commands() -> Result<Vec<Item>> {
     };
     add("oldest-rust", "verify --oldest-rust", CpuUsage::AllCores, &[Micromamba]);
     add("reproduce", "reproduce", CpuUsage::AllCores, &[]);
+    add("appliance-image", "dist --appliance", CpuUsage::AllCores, &[Requirement::X86_64]);
     add("mutants", "sim --mutants", CpuUsage::AllCores, &[]);
     let bench = format!("bench --against {LAST_RELEASE}");
     add("bench", &bench, CpuUsage::AllCores, &[Root, LastRelease]);

@@ -20,7 +20,7 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(15 * 60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The clock is stepped, also backwards, so smaller differences are left alone.
 const OFFSET_SECONDS_MIN: f64 = 0.25;
-/// SNTP is not authenticated. After the first answer of a boot, an answer moves the clock at most this far.
+/// SNTP is not authenticated. After the first answer of a boot, or of new servers, an answer moves the clock at most this far.
 const STEP_SECONDS_MAX: f64 = 10.0;
 
 pub(crate) fn start() {
@@ -32,6 +32,8 @@ pub(crate) fn start() {
             let named = time_servers().unwrap_or_default();
             if named != servers {
                 (servers, due, has_failed) = (named, Instant::now(), false);
+                // The owner may be correcting a wrong server.
+                step_seconds_max = f64::INFINITY;
             }
             if servers.trim().is_empty() || Instant::now() < due {
                 continue;

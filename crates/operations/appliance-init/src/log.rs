@@ -15,6 +15,8 @@ use crate::server;
 const KERNEL_LOG: &str = "/dev/kmsg";
 /// With `quiet`, the consoles show levels up to this one.
 const CONSOLE_LEVEL: u8 = 3;
+/// Warnings and worse. A boot has hundreds of other lines, which would hide the server's.
+const COPIED_LEVEL_MAX: u16 = 4;
 /// The kernel refuses a longer message.
 const MESSAGE_BYTES_MAX: usize = 900;
 const LINES_MAX: usize = 500;
@@ -76,11 +78,14 @@ fn copy() -> std::io::Result<()> {
     }
 }
 
-/// From `LEVEL,SEQUENCE,MICROSECONDS,FLAGS;TEXT` and further lines, a line as the console has it.
+/// From `PRIORITY,SEQUENCE,MICROSECONDS,FLAGS;TEXT` and further lines, a line as the console has it.
 fn format_record(record: &str) -> Option<String> {
     let (header, text) = record.lines().next()?.split_once(';')?;
-    let since_boot = Duration::from_micros(header.split(',').nth(2)?.parse().ok()?);
-    Some(format!("[{:12.6}] {text}\n", since_boot.as_secs_f64()))
+    let mut fields = header.split(',');
+    // The bits above the level are the facility.
+    let level = fields.next()?.parse::<u16>().ok()? % 8;
+    let since_boot = Duration::from_micros(fields.nth(1)?.parse().ok()?);
+    (level <= COPIED_LEVEL_MAX).then(|| format!("[{:12.6}] {text}\n", since_boot.as_secs_f64()))
 }
 
 #[cfg(test)]
@@ -89,7 +94,12 @@ mod tests {
 
     #[test]
     fn kernel_record_becomes_one_line() {
-        let line = format_record("6,339,5140900,-;virtio_blk: a; b\n SUBSYSTEM=virtio\n");
+        let line = format_record("11,339,5140900,-;virtio_blk: a; b\n SUBSYSTEM=virtio\n");
         assert_eq!(line.unwrap(), "[    5.140900] virtio_blk: a; b\n");
+    }
+
+    #[test]
+    fn informational_record_is_left_out() {
+        assert_eq!(format_record("6,339,5140900,-;pci 0000:00:01.0: BAR 0\n"), None);
     }
 }

@@ -20,6 +20,8 @@ use crate::{Result, failed, kernel, log};
 
 /// The server's user and group, as in the image's /etc/passwd.
 const SERVER_ID: u32 = 1000;
+/// The limit of an ordinary server's audit log.
+const AUDIT_BYTES_MAX: u64 = 16 << 30;
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -128,9 +130,16 @@ fn spawn(mode: ServerMode, output: PipeWriter) -> io::Result<Pid> {
     command.args(["server", "--dir", SERVER_DIR, "--seal", "tpm", "--token-file", TOKEN_FILE]);
     command.args(["--appliance", mode]);
     command.env_clear().env("PATH", "/usr/bin").env("HOME", SERVER_DIR);
+    command.env("STRONGROOM_AUDIT_BYTES_MAX", audit_bytes_max()?.to_string());
     command.uid(SERVER_ID).gid(SERVER_ID).stdin(Stdio::null());
     command.stdout(output.try_clone()?).stderr(output);
     command.spawn().map(|child| Pid::from_child(&child))
+}
+
+/// The server prunes the audit log by its limit, and nobody can free space here. So the limit must fit the volume.
+fn audit_bytes_max() -> io::Result<u64> {
+    let volume = rustix::fs::statvfs(SERVER_DIR)?;
+    Ok((volume.f_blocks.saturating_mul(volume.f_frsize) / 2).min(AUDIT_BYTES_MAX))
 }
 
 /// Collects all processes that have ended, orphans too. Returns the server's status, if it is among them.

@@ -258,27 +258,34 @@ pub(crate) fn set_rules(
     Ok(())
 }
 
-/// Waits until an appliance runs with its stored settings, and warns if they don't work.
-pub(crate) fn await_restart(server: &ServerClient<'_>, progress: &Progress) -> Result {
+/// Waits until an appliance runs with its stored settings. Returns whether they work, and prints why not.
+pub(crate) fn await_restart(server: &ServerClient<'_>, progress: &Progress) -> Result<bool> {
     let location = server.location();
     retry_while_away(&format!("{location} restarts"), progress, || {
         server.call(&ServerRequest::Describe).map(drop)
     })?;
-    for problem in server.call(&ServerRequest::Probe)?.unwritable {
-        progress.step(format_args!("! the server {location}: {}", escape::line(&problem)));
+    let problems = server.call(&ServerRequest::Probe)?.unwritable;
+    for problem in &problems {
+        progress.step(format_args!("! the server {location}: {}", escape::line(problem)));
     }
-    Ok(())
+    Ok(problems.is_empty())
 }
 
-/// Restarts a member's server, and starts its HSM.
+/// Restarts a member's server, and starts its HSM. Wrong settings must not reach the members that still back up.
 pub(crate) fn restart(
     server: &ServerClient<'_>,
     (state, target): (&Observation, &Target),
     progress: &Progress,
 ) -> Result {
     server.call(&ServerRequest::Restart)?;
-    await_restart(server, progress)?;
+    let can_write = await_restart(server, progress)?;
     server.start(state.description(), false)?;
+    if !can_write {
+        bail!(
+            "{target} cannot write to the bucket with its new settings, so no further appliance was restarted: correct \
+             them with `strongroom appliance set`, or repair the bucket"
+        );
+    }
     progress.step(format_args!("{target} restarted with its new settings"));
     Ok(())
 }

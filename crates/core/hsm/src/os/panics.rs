@@ -21,7 +21,8 @@ static LOG_LOCATION: LazyLock<String> = LazyLock::new(|| {
     match file {
         Some(file) if file.is_file() => format!("its log is {}", file.display()),
         Some(file) if file.as_os_str() == "/dev/null" => "it keeps no log".to_owned(),
-        _ => "its log is on standard error (for a service, see `journalctl -u UNIT`; for a container, its logs)".to_owned(),
+        _ => "its log is on standard error (for a server, see `strongroom logs SERVER`; for a service, `journalctl -u UNIT`; \
+              for a container, its logs)".to_owned(),
     }
 });
 

@@ -72,7 +72,8 @@ impl ApplianceTpm {
     pub fn unseal_volume_key(&self, sealed: &[u8]) -> Result<SecretBytes, String> {
         let (values, object) = decode(sealed)?;
         self.run(|tpm| unseal(tpm, &object)).map_err(|refusal| {
-            self.run(|tpm| check_would_open(tpm, &object, &values)).err().unwrap_or(refusal)
+            let explain = |tpm: &mut _| check_would_open(tpm, &object, &values, CHANGED_BOOT_CURE);
+            self.run(explain).err().unwrap_or(refusal)
         })
     }
 
@@ -95,7 +96,8 @@ impl ApplianceTpm {
     /// Checks, after the cap, that this is still the TPM that sealed the key, and that it has the same measurements.
     pub fn probe(&self, sealed: &[u8]) -> Result<(), String> {
         let (values, object) = decode(sealed)?;
-        self.run(|tpm| check_would_open(tpm, &object, &values.capped()))
+        // The server adds the cure for a machine that still runs.
+        self.run(|tpm| check_would_open(tpm, &object, &values.capped(), ""))
     }
 
     /// Quotes the PCRs, with the result of [`super::qualifying_data`].
@@ -109,6 +111,9 @@ impl ApplianceTpm {
     }
 
     fn run<T>(&self, work: impl Fn(&mut TpmDevice) -> Result<T, TpmFailure>) -> Result<T, String> {
+        if !self.device.exists() {
+            return Err("the machine has no TPM 2.0: give it one, and start it again".to_owned());
+        }
         with_retries(&self.device, work).map_err(|error| match error {
             TpmFailure::Other(message) => message,
             _ => format!("the TPM failed: {error}"),
@@ -132,6 +137,7 @@ fn check_would_open(
     tpm: &mut TpmDevice,
     object: &SealedObject,
     expected: &PcrValues,
+    cure: &str,
 ) -> Result<(), TpmFailure> {
     load_object(tpm, object).map_err(|error| match error.code() {
         Some(TpmRcBase::Integrity) => TpmFailure::Other(DAMAGED.into()),
@@ -144,10 +150,12 @@ fn check_would_open(
     let changed: Vec<_> =
         changed.iter().map(|(number, part)| format!("PCR {number} ({part})")).collect();
     Err(TpmFailure::Other(format!(
-        "a PCR has changed since the volume was sealed: {}. Boot the earlier image with the earlier settings, or replace this appliance",
+        "a PCR has changed since the volume was sealed: {}{cure}",
         changed.join(", ")
     )))
 }
 
+const CHANGED_BOOT_CURE: &str =
+    ". Boot the earlier image with the earlier settings, or replace this appliance";
 const DAMAGED: &str =
     "the volume's sealed key is damaged: give the machine a new disk, and replace this appliance";
