@@ -120,10 +120,12 @@ with case("a new appliance inherits the settings"):
     assert "SECONDKEY" in (second.dir / "appliance.json").read_text()
     assert_appliances("prod", [first, second], was_ordinary=False)
 
-with case("a wrong access key stops appliance set before the last member that backs up"):
+with case("a wrong access key reaches only one member, also if the command is repeated"):
     starts = len(first.states) + len(second.states)
-    refused("cannot write to the bucket", "appliance", "set", "--dir", "prod", *KIT, *credentials("WRONGKEY"))
+    for _ in range(2):
+        refused("cannot write to the bucket", "appliance", "set", "--dir", "prod", *KIT, *credentials("WRONGKEY"))
     assert len(first.states) + len(second.states) == starts + 1
+    assert sum("WRONGKEY" in (it.dir / "appliance.json").read_text() for it in [first, second]) == 1
     assert strongroom("appliance", "set", "--dir", "prod", *KIT, *credentials("SECONDKEY")).count("restarted with") == 1
     assert_appliances("prod", [first, second], was_ordinary=False)
 
@@ -225,8 +227,9 @@ with case("logs --follow outlasts the restarts of appliance set, which fail no c
         follower = subprocess.Popen([STRONGROOM, "logs", str(a), "--dir", "moved", "--follow"], stdout=followed, stderr=subprocess.DEVNULL)
     try:
         with no_failed_call("moved"):
-            killed_at("restarted with", "appliance", "set", "--dir", "moved", *KIT, "--backup-to", "s3://site/later")
-            assert strongroom("appliance", "set", "--dir", "moved", *KIT).count("restarted with") == 2
+            change = ["appliance", "set", "--dir", "moved", *KIT, "--backup-to", "s3://site/later"]
+            killed_at("restarted with", *change)
+            assert strongroom(*change).count("restarted with") == 2
         wait_for("the new run's log", lambda: "backups go to s3://site/later" in Path("followed").read_text())
     finally:
         follower.kill()

@@ -1,7 +1,7 @@
 //! Sets the clock by SNTP, from the servers that the owner has named. Nothing waits for it.
 
 use std::fs::File;
-use std::io::Read as _;
+use std::io::{ErrorKind, Read as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -29,7 +29,11 @@ pub(crate) fn start() {
         let mut step_seconds_max = f64::INFINITY;
         loop {
             std::thread::sleep(FILE_INTERVAL);
-            let named = time_servers().unwrap_or_default();
+            let named = match time_servers() {
+                Ok(named) => named,
+                Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+                Err(_) => continue,
+            };
             if named != servers {
                 (servers, due, has_failed) = (named, Instant::now(), false);
                 // The owner may be correcting a wrong server.

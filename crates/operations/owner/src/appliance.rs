@@ -101,9 +101,12 @@ impl ApplianceOptions {
         let members = state.description().hsms.iter().filter(|hsm| {
             is_appliance(*hsm) && hsm.leaving.as_ref().is_none_or(|it| !it.distrusted)
         });
+        // A failed `appliance set` leaves wrong settings on one member.
+        let mut members: Vec<_> = members.collect();
+        members.sort_by_key(|hsm| state.server_of(hsm).map(|it| !it.info.unwritable.is_empty()));
         // Other settings must not take the place of a member's because that has failed to answer.
         let mut inherited = Ok(ApplianceSettings::default());
-        for server in members.filter_map(|hsm| ServerClient::of(dir, hsm)) {
+        for server in members.into_iter().filter_map(|hsm| ServerClient::of(dir, hsm)) {
             inherited = read_settings(&server);
             if inherited.is_ok() {
                 break;
@@ -164,6 +167,12 @@ impl SettingsChanges {
         let changed = self.apply(present.clone())?;
         if changed != present {
             server.call(&ServerRequest::StoreSettings(changed.clone().into()))?;
+        } else if !self.is_empty() {
+            // A repeated command must stop where the first one did.
+            let info = server.call(&ServerRequest::Probe)?;
+            if !info.has_pending_settings {
+                check_can_write(server, &info.unwritable)?;
+            }
         }
         let ApplianceSettings {
             backup_to, access_key, region, endpoint, time_servers, zone, ..
@@ -258,36 +267,46 @@ pub(crate) fn set_rules(
     Ok(())
 }
 
-/// Waits until an appliance runs with its stored settings. Returns whether they work, and prints why not.
-pub(crate) fn await_restart(server: &ServerClient<'_>, progress: &Progress) -> Result<bool> {
+/// Waits until a new appliance runs with its stored settings, and warns if they don't work.
+pub(crate) fn await_claimed(server: &ServerClient<'_>, progress: &Progress) -> Result {
     let location = server.location();
-    retry_while_away(&format!("{location} restarts"), progress, || {
-        server.call(&ServerRequest::Describe).map(drop)
-    })?;
-    let problems = server.call(&ServerRequest::Probe)?.unwritable;
-    for problem in &problems {
-        progress.step(format_args!("! the server {location}: {}", escape::line(problem)));
+    for problem in await_restart(server, progress)? {
+        progress.step(format_args!("! the server {location}: {}", escape::line(&problem)));
     }
-    Ok(problems.is_empty())
+    Ok(())
 }
 
-/// Restarts a member's server, and starts its HSM. Wrong settings must not reach the members that still back up.
+/// Restarts a member's server, and starts its HSM.
 pub(crate) fn restart(
     server: &ServerClient<'_>,
     (state, target): (&Observation, &Target),
     progress: &Progress,
 ) -> Result {
     server.call(&ServerRequest::Restart)?;
-    let can_write = await_restart(server, progress)?;
+    let unwritable = await_restart(server, progress)?;
     server.start(state.description(), false)?;
-    if !can_write {
-        bail!(
-            "{target} cannot write to the bucket with its new settings, so no further appliance was restarted: correct \
-             them with `strongroom appliance set`, or repair the bucket"
-        );
-    }
+    check_can_write(server, &unwritable)?;
     progress.step(format_args!("{target} restarted with its new settings"));
     Ok(())
+}
+
+/// Returns why the server can't write to its bucket.
+fn await_restart(server: &ServerClient<'_>, progress: &Progress) -> Result<Vec<String>> {
+    retry_while_away(&format!("{} restarts", server.location()), progress, || {
+        server.call(&ServerRequest::Describe).map(drop)
+    })?;
+    Ok(server.call(&ServerRequest::Probe)?.unwritable)
+}
+
+/// Wrong settings must not reach the members that still back up.
+fn check_can_write(server: &ServerClient<'_>, unwritable: &[String]) -> Result {
+    let Some(problem) = unwritable.first() else { return Ok(()) };
+    bail!(
+        "{} cannot write to the bucket with these settings: {}\nNo further appliance has got them. Repeat the command \
+         with the right settings, or after you have repaired the bucket",
+        server.location(),
+        escape::line(problem)
+    )
 }
 
 /// Waits until an erased appliance can be claimed again.

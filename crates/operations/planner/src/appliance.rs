@@ -14,7 +14,7 @@ use strongroom_wire::appliance::{ApplianceRules, VerifiedAppliance};
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::ClusterPhase;
 
-use crate::planner::{MapRefusal as _, Need, Planner};
+use crate::planner::{Need, Planner};
 use crate::refusal::refuse;
 use crate::{ClaimedServer, Command, Condition, Observation, ServerState, Step, Target};
 
@@ -429,26 +429,22 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Stores the settings on all, and then restarts one at a time.
+    /// Finishes one member before the next one gets the settings, so that wrong ones reach only the first.
     fn apply_settings(&self, hsms: &[&HsmDescription]) -> Need {
         let targets = Target::all(hsms.iter().copied());
-        for target in &targets {
-            self.once(Step::Appliance(ApplianceStep::StoreSettings(target.clone())))?;
-        }
         let running: Vec<_> = self.staying().filter(|it| self.state.status(it).is_some()).collect();
-        let restart = |(restarts, (hsm, target)): (usize, (&&HsmDescription, Target))| -> Need {
+        for (restarts, (hsm, target)) in hsms.iter().zip(targets).enumerate() {
+            self.once(Step::Appliance(ApplianceStep::StoreSettings(target.clone())))?;
             let step = Step::Appliance(ApplianceStep::Restart(target));
             if !self.history.has_tried(|it| *it == step) {
                 if self.state.server_of(hsm).is_some_and(|it| !it.info.has_pending_settings) {
-                    return Ok(());
+                    continue;
                 }
                 self.await_ready(&running)?;
                 self.prepare_restart(&hsm.hsm_id, restarts)?;
             }
-            self.once(step).map(drop)
-        };
-        hsms.iter().zip(targets).enumerate().try_for_each(restart).reword(|problem| {
-            format!("{problem}\nThe settings are stored. Repeat this command for the remaining restarts.")
-        })
+            self.once(step)?;
+        }
+        Ok(())
     }
 }

@@ -70,7 +70,7 @@ impl CommandExecutor<'_> {
             ApplianceStep::Attest(location) => self.attest(dir, location, state),
             ApplianceStep::Claim { target, .. } => {
                 self.claim(session, state, target)?;
-                with_server(dir, target, |it| appliance::await_restart(it, progress).map(drop))
+                with_server(dir, target, |it| appliance::await_claimed(it, progress))
             }
             ApplianceStep::AwaitEmpty(location) => appliance::await_empty(dir, location, progress),
             ApplianceStep::RaiseLevel => {

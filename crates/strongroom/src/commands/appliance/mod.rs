@@ -29,7 +29,7 @@ pub(crate) enum ApplianceCommand {
     },
     /// Change the appliances' settings, and restart their servers one by one
     ///
-    /// It prints the settings without the secret key. With no setting, it only finishes an interrupted change.
+    /// It prints the settings without the secret key. Repeat an interrupted change with the same settings.
     Set(Box<SetOptions>),
 }
 
