@@ -115,7 +115,12 @@ with case("logs has every source, escaped"):
     assert {line.split()[0] for line in logs.splitlines()} == {"server", "hsm", "system"}, logs
     assert "\x1b" not in logs and logs.count("init has started") == 1, logs
 
-with case("a new appliance inherits the settings"):
+with case("a new appliance inherits the settings, and replaces nothing with wrong ones"):
+    for _ in range(2):
+        refused("cannot write to the bucket", "replace", first, second, "--dir", "prod", *OWNER, *claim_options(second), *credentials("WRONGKEY"))
+    strongroom("backup", "create", "--dir", "prod")
+    strongroom("leave", second, "--dir", "prod", *KIT)
+    wait_for("its new volume", lambda: second.states[-1] == "new" and second.get("/live")[0] == 200)
     strongroom("add", second, "--dir", "prod", *OWNER, *claim_options(second))
     assert "SECONDKEY" in (second.dir / "appliance.json").read_text()
     assert_appliances("prod", [first, second], was_ordinary=False)
@@ -146,6 +151,10 @@ with case("status says why an appliance is locked"):
     second = second.with_new_disk(image, locked="PCR 9 has \x1b[2J changed\n")
     [problem] = problems("prod", "appliance-locked")
     assert "without proof" in problem and "PCR 9 has" in problem and "\x1b" not in problem, problem
+
+with case("appliance set names the appliances that do not respond"):
+    first.kill()
+    refused("when all appliances respond", "appliance", "set", "--dir", "prod", *KIT, "--zone", "west")
 
 if not IS_FULL:
     finish("appliances")
@@ -213,6 +222,7 @@ with case("a cluster moves onto appliances without a failed call"):
     make_key("moved", "old")
     owner = ["--dir", "moved", *OWNER]
     with no_failed_call("moved"):
+        refused("cannot write to the bucket", "replace", old[0], a, *owner, *claim_options(a), "--backup-to", "s3://nowhere/moved", *MOTO)
         strongroom("replace", old[0], a, *owner, *claim_options(a), "--backup-to", "s3://site/moved", *MOTO)
         assert not status("moved")["appliances"]["appliances-only"]
         killed_at("joined the cluster", "replace", old[1], b, *owner, *claim_options(b))

@@ -168,7 +168,7 @@ impl SettingsChanges {
         if changed != present {
             server.call(&ServerRequest::StoreSettings(changed.clone().into()))?;
         } else if !self.is_empty() {
-            // A repeated command must stop where the first one did.
+            // They may have come with the claim, or with a command that has failed.
             let info = server.call(&ServerRequest::Probe)?;
             if !info.has_pending_settings {
                 check_can_write(server, &info.unwritable)?;
@@ -302,8 +302,8 @@ fn await_restart(server: &ServerClient<'_>, progress: &Progress) -> Result<Vec<S
 fn check_can_write(server: &ServerClient<'_>, unwritable: &[String]) -> Result {
     let Some(problem) = unwritable.first() else { return Ok(()) };
     bail!(
-        "{} cannot write to the bucket with these settings: {}\nNo further appliance has got them. Repeat the command \
-         with the right settings, or after you have repaired the bucket",
+        "{} cannot write to the bucket with these settings: {}\nIt keeps them, and makes no backups. No further server \
+         was changed. Repeat the command with the right settings, or after you have repaired the bucket",
         server.location(),
         escape::line(problem)
     )

@@ -386,9 +386,19 @@ impl Planner<'_> {
         )
     }
 
+    fn has_settings(&self) -> bool {
+        self.request.appliances.as_ref().is_some_and(|it| it.has_settings)
+    }
+
+    /// A member that works must not leave for one whose options keep it from making backups.
+    pub(crate) fn check_settings_of_successor(&self, new: &ServerLocation) -> Need {
+        let successor = self.staying().find(|hsm| hsm.is_on(new) && self.has_settings());
+        self.apply_settings(successor.as_slice())
+    }
+
     /// The settings of a repeated command count for the servers that an earlier one has claimed.
     pub(crate) fn apply_repeated_settings(&self) -> Need {
-        if !self.request.appliances.as_ref().is_some_and(|it| it.has_settings) {
+        if !self.has_settings() {
             return Ok(());
         }
         let named = self.named_servers();
@@ -400,7 +410,11 @@ impl Planner<'_> {
 
     /// `appliance set`. Without `names`, it is for all appliances.
     pub(crate) fn set_appliances(&self, names: &[String]) -> Need {
-        let is_appliance = |hsm: &&HsmDescription| self.initial().appliance(&hsm.hsm_id).is_some();
+        // Without a leader, nobody can tell what a silent server is.
+        let is_appliance = |hsm: &&HsmDescription| {
+            self.initial().appliance(&hsm.hsm_id).is_some()
+                || (self.initial().leader().is_none() && self.initial().server_of(hsm).is_none())
+        };
         let mut hsms: Vec<_> =
             self.staying().filter(|it| names.is_empty() && is_appliance(it)).collect();
         for name in names {

@@ -64,6 +64,7 @@ impl Planner<'_> {
             // It can give a receipt for its secrets, and the cluster is never short of a member.
             self.enrol(self.description().clone(), &enrolment)?;
             self.reconcile_servers()?;
+            self.check_settings_of_successor(new)?;
             marked.mark_for_removal(&old.hsm_id, PendingRemoval::default());
             self.save_with_record(marked, &record)?;
             return self.reconcile();

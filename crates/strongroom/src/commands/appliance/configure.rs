@@ -58,6 +58,11 @@ pub(super) fn run(options: &ConfigureOptions) -> Result {
     };
     let area = configuration.encode().map_err(|error| Error::Usage(error.to_string()))?;
     let image = open_image(&options.image)?;
+    if options.out.extension().is_some_and(|it| it == "qcow2") {
+        return Err(Error::file(&options.out)(
+            "this command writes a raw disk: name it .img, and convert it with `qemu-img convert -O qcow2`",
+        ));
+    }
     // Only its owner may read the disk, because it has the token.
     let out = match File::options().write(true).create_new(true).mode(0o600).open(&options.out) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
