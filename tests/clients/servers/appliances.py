@@ -119,6 +119,7 @@ with case("a new appliance inherits the settings, and replaces nothing with wron
     for _ in range(2):
         refused("cannot write to the bucket", "replace", first, second, "--dir", "prod", *OWNER, *claim_options(second), *credentials("WRONGKEY"))
     strongroom("backup", "create", "--dir", "prod")
+    strongroom("appliance", "set", second, "--dir", "prod", *KIT, *credentials("SECONDKEY"))
     strongroom("leave", second, "--dir", "prod", *KIT)
     wait_for("its new volume", lambda: second.states[-1] == "new" and second.get("/live")[0] == 200)
     strongroom("add", second, "--dir", "prod", *OWNER, *claim_options(second))
@@ -154,7 +155,7 @@ with case("status says why an appliance is locked"):
 
 with case("appliance set names the appliances that do not respond"):
     first.kill()
-    refused("when all appliances respond", "appliance", "set", "--dir", "prod", *KIT, "--zone", "west")
+    refused("when these servers respond", "appliance", "set", "--dir", "prod", *KIT, "--zone", "west")
 
 if not IS_FULL:
     finish("appliances")

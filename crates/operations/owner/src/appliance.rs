@@ -101,9 +101,12 @@ impl ApplianceOptions {
         let members = state.description().hsms.iter().filter(|hsm| {
             is_appliance(*hsm) && hsm.leaving.as_ref().is_none_or(|it| !it.distrusted)
         });
-        // A failed `appliance set` leaves wrong settings on one member.
+        // A failed `appliance set` leaves wrong or untried settings on one member.
         let mut members: Vec<_> = members.collect();
-        members.sort_by_key(|hsm| state.server_of(hsm).map(|it| !it.info.unwritable.is_empty()));
+        members.sort_by_key(|hsm| {
+            let info = &state.server_of(hsm)?.info;
+            Some((!info.unwritable.is_empty(), info.has_pending_settings))
+        });
         // Other settings must not take the place of a member's because that has failed to answer.
         let mut inherited = Ok(ApplianceSettings::default());
         for server in members.into_iter().filter_map(|hsm| ServerClient::of(dir, hsm)) {

@@ -14,7 +14,7 @@ use strongroom_wire::appliance::{ApplianceRules, VerifiedAppliance};
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::ClusterPhase;
 
-use crate::planner::{Need, Planner};
+use crate::planner::{MapRefusal as _, Need, Planner};
 use crate::refusal::refuse;
 use crate::{ClaimedServer, Command, Condition, Observation, ServerState, Step, Target};
 
@@ -438,7 +438,7 @@ impl Planner<'_> {
         self.apply_settings(&present)?;
         if !away.is_empty() {
             let failures = self.initial().failure_lines(away);
-            refuse!(ServerUnavailable, "repeat this command when all appliances respond{failures}");
+            refuse!(ServerUnavailable, "repeat this command when these servers respond{failures}");
         }
         Ok(())
     }
@@ -454,8 +454,13 @@ impl Planner<'_> {
                 if self.state.server_of(hsm).is_some_and(|it| !it.info.has_pending_settings) {
                     continue;
                 }
-                self.await_ready(&running)?;
-                self.prepare_restart(&hsm.hsm_id, restarts)?;
+                let ready = self.await_ready(&running);
+                ready.and_then(|()| self.prepare_restart(&hsm.hsm_id, restarts)).reword(|problem| {
+                    format!(
+                        "{problem}\n{} has stored the settings for its next start. Repeat this command to finish the change.",
+                        hsm.whereabouts()
+                    )
+                })?;
             }
             self.once(step)?;
         }
