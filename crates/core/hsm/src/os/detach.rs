@@ -84,7 +84,7 @@ pub fn start_detached(
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
     inherited: Option<u32>,
     log: LogDestination<'_>,
-    environment: ChildEnvironment,
+    mut environment: ChildEnvironment,
 ) -> Result<Child, Error> {
     let program = installed_program()?;
     // The HSM must not hold the host program's descriptors open. If that can't be prevented, it still works.
@@ -100,6 +100,7 @@ pub fn start_detached(
             .into(),
         LogDestination::Inherited => Stdio::inherit(),
         LogDestination::Buffered(buffer) => {
+            environment.push((panics::PARENT_LOG_VARIABLE.into(), log.location().into()));
             buffer.pipe().map_err(Error::io("cannot make a pipe for the log"))?
         }
         LogDestination::Discarded => Stdio::null(),

@@ -16,13 +16,17 @@ thread_local! {
     static LAST_OF_THREAD: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
+/// A parent that copies a child's log into its own passes its [`log_location`] in this variable.
+pub(super) const PARENT_LOG_VARIABLE: &str = "STRONGROOM_PARENT_LOG";
+const ON_STANDARD_ERROR: &str = "its log is on standard error (for a server, see `strongroom logs SERVER`; for a \
+                                 service, `journalctl -u UNIT`; for a container, its logs)";
+
 static LOG_LOCATION: LazyLock<String> = LazyLock::new(|| {
     let file = std::fs::read_link("/proc/self/fd/2").ok();
     match file {
         Some(file) if file.is_file() => format!("its log is {}", file.display()),
         Some(file) if file.as_os_str() == "/dev/null" => "it keeps no log".to_owned(),
-        _ => "its log is on standard error (for a server, see `strongroom logs SERVER`; for a service, `journalctl -u UNIT`; \
-              for a container, its logs)".to_owned(),
+        _ => std::env::var(PARENT_LOG_VARIABLE).unwrap_or_else(|_| ON_STANDARD_ERROR.to_owned()),
     }
 });
 
