@@ -12,6 +12,7 @@ use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, kill_process, kill_process_group, wait,
 };
 use strongroom_protocols::appliance::layout::{SERVER_DIR, TOKEN_FILE};
+use strongroom_protocols::server::AUDIT_BYTES_MAX_DEFAULT;
 use strongroom_seal_providers::tpm::DEFAULT_DEVICE;
 
 use crate::console::ServerConsole;
@@ -20,8 +21,6 @@ use crate::{Result, failed, kernel, log};
 
 /// The server's user and group, as in the image's /etc/passwd.
 const SERVER_ID: u32 = 1000;
-/// The limit of an ordinary server's audit log.
-const AUDIT_BYTES_MAX: u64 = 16 << 30;
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -139,7 +138,7 @@ fn spawn(mode: ServerMode, output: PipeWriter) -> io::Result<Pid> {
 /// The server prunes the audit log by its limit, and nobody can free space here. So the limit must fit the volume.
 fn audit_bytes_max() -> io::Result<u64> {
     let volume = rustix::fs::statvfs(SERVER_DIR)?;
-    Ok((volume.f_blocks.saturating_mul(volume.f_frsize) / 2).min(AUDIT_BYTES_MAX))
+    Ok((volume.f_blocks.saturating_mul(volume.f_frsize) / 2).min(AUDIT_BYTES_MAX_DEFAULT))
 }
 
 /// Collects all processes that have ended, orphans too. Returns the server's status, if it is among them.

@@ -392,8 +392,10 @@ impl Planner<'_> {
 
     /// A member that works must not leave for one whose options keep it from making backups.
     pub(crate) fn check_settings_of_successor(&self, new: &ServerLocation) -> Need {
-        let successor = self.staying().find(|hsm| hsm.is_on(new) && self.has_settings());
-        self.apply_settings(successor.as_slice())
+        if !self.has_settings() {
+            return Ok(());
+        }
+        self.apply_settings(self.staying().find(|hsm| hsm.is_on(new)).as_slice())
     }
 
     /// The settings of a repeated command count for the servers that an earlier one has claimed.

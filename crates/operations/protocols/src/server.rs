@@ -32,6 +32,9 @@ pub const PORT_KMIP_METRICS: u16 = 8555;
 /// The port of a server's `/live`, `/ready` and `/metrics`.
 pub const PORT_MONITORING: u16 = 9226;
 
+/// The size at which an HSM's audit log is full, unless it is given another.
+pub const AUDIT_BYTES_MAX_DEFAULT: u64 = 16 << 30;
+
 /// The common name in an unclaimed appliance's certificate. It proves nothing, and only lets a command stop early.
 pub const UNCLAIMED_APPLIANCE: &str = "Strongroom unclaimed appliance";
 

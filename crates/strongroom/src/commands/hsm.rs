@@ -9,6 +9,7 @@ use strongroom_hsm::{
     Config, Endpoint, FirstJoinPolicy, PassphraseSource, RollbackMarker, SealConfig,
     TokenDirectoryOptions,
 };
+use strongroom_protocols::server::AUDIT_BYTES_MAX_DEFAULT;
 use strongroom_provisioner::directory::markers;
 use strongroom_provisioner::driver::API_CLUSTER_ID_VARIABLE;
 use strongroom_provisioner::operations::temporary_cluster;
@@ -95,7 +96,7 @@ pub(crate) struct HsmOptions {
     #[arg(long, value_name = "FILE")]
     pub(crate) tamper_input: Option<std::path::PathBuf>,
     /// The size at which the audit log is full. You must then export and prune it
-    #[arg(long, value_name = "N", default_value_t = 16 * 1024 * 1024 * 1024,
+    #[arg(long, value_name = "N", default_value_t = AUDIT_BYTES_MAX_DEFAULT,
           env = "STRONGROOM_AUDIT_BYTES_MAX")]
     pub(crate) audit_bytes_max: u64,
     /// A directory on another disk in which the HSM records its progress, to detect an older copy of --dir [default: the
