@@ -276,8 +276,12 @@ impl Client {
         crate::network::machine_at(&self.fleet.address(key)?.to_string())
     }
 
+    fn round_trip_with_allowance(&self, key: HsmKey) -> Duration {
+        self.fleet.round_trip(key) + self.fleet.delay_allowance(self.now())
+    }
+
     fn ping_timeout(&self, key: HsmKey) -> Duration {
-        PONG + 2 * self.fleet.round_trip(key)
+        PONG + 2 * self.round_trip_with_allowance(key)
     }
 
     fn ping(&self, key: HsmKey) -> bool {
@@ -313,7 +317,7 @@ impl Client {
     fn connect(&mut self, key: HsmKey, timeout_factor: u32) -> Result<(), (AttemptError, bool)> {
         let to = self.machine_of(key).ok_or((AttemptError::NotConnected, false))?;
         let (world, from) = (Arc::clone(&self.world), self.machine);
-        let limit = CONNECT * timeout_factor + 2 * self.fleet.round_trip(key);
+        let limit = CONNECT * timeout_factor + 2 * self.round_trip_with_allowance(key);
         let line = block_on(async move { timeout(limit, world.connect(from, to)).await });
         let line = line.ok().flatten().ok_or((AttemptError::NotConnected, false))?;
         self.lines.insert(key, line);

@@ -27,6 +27,8 @@ const SEARCH_KEPT_MAX: usize = 32;
 const PING_FAILURES_MAX: u32 = 2;
 /// A search for an HSM that no other can replace gives up after this many.
 const SEARCH_FAILURES_MAX: u32 = 8;
+/// A request waits for a probe. With this, the wait stays under half a second.
+const PROBE_ALLOWANCE_MAX: Duration = Duration::from_millis(80);
 
 impl ClientState {
     /// An idle connection to an HSM, or a new one. `timeout_factor` is that of the request's
@@ -77,10 +79,13 @@ impl ClientState {
     ) -> Result<Connection, RequestFailure> {
         let (address, load, round_trip) = {
             let balancer = self.balancer();
+            let allowance = balancer.delay_allowance(self.now());
             // A distant HSM is not worth a request's time while a near one serves.
             let round_trip = match timeout {
-                ConnectTimeout::Probe => balancer.nearest_round_trip(),
-                _ => balancer.round_trip(key),
+                ConnectTimeout::Probe => {
+                    balancer.nearest_round_trip() + allowance.min(PROBE_ALLOWANCE_MAX)
+                }
+                _ => balancer.round_trip(key) + allowance,
             };
             (balancer.address(key), balancer.load(key), round_trip)
         };
@@ -237,7 +242,8 @@ impl ClientState {
 
     /// How long an HSM may take to answer a ping.
     pub(crate) fn ping_timeout(&self, target: &HsmTarget) -> Duration {
-        self.config.ping_timeout + 2 * target.batches.quickest_round_trip()
+        let allowance = self.balancer().delay_allowance(self.now());
+        self.config.ping_timeout + 2 * (target.batches.quickest_round_trip() + allowance)
     }
 
     /// Asks an HSM whether it is there, and tells the load balancer. Ends early if `other` is ready.

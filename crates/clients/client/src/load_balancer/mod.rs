@@ -6,6 +6,7 @@
 //!
 //! - [`LoadBalancer`]: the HSMs. One for each client, behind a lock that no request takes while all is well.
 //! - `routes`: which address leads to which HSM, also through a TCP load balancer.
+//! - `allowance`: longer timeouts on starved machines.
 //! - `lineage`: the move from a cluster to its successor, and back.
 //! - [`HsmLoad`]: the state of one HSM that threads read without that lock.
 //! - [`StallDetector`]: for one request that waits: when to ping, when to leave.
@@ -15,6 +16,7 @@
 //! connections) or *dead* (nothing is sent to it). One thread probes a suspect or dead HSM, with growing pauses; any
 //! answer makes it alive.
 
+mod allowance;
 mod budget;
 mod lineage;
 mod load;
@@ -36,7 +38,7 @@ use std::{
 use strongroom_wire::{limits::TOPOLOGY_HSMS_MAX, message::TopologyReply};
 
 pub(crate) use self::lineage::LineageOrder;
-use self::{budget::RetryBudget, lineage::LineageState};
+use self::{allowance::DelayAllowance, budget::RetryBudget, lineage::LineageState};
 pub use self::{
     load::{HsmLoad, Liveness},
     retry::{AttemptError, GiveUpReason, RetryDecision, RetryState},
@@ -99,6 +101,7 @@ pub struct LoadBalancer {
     /// The version of the newest known topology, 0 for none.
     topology: u64,
     budget: RetryBudget,
+    allowance: DelayAllowance,
     lineage: LineageState,
 }
 
@@ -161,6 +164,7 @@ impl LoadBalancer {
             zone: zone.to_owned(),
             topology: 0,
             budget: RetryBudget::new(),
+            allowance: DelayAllowance::default(),
             lineage: LineageState::default(),
         };
         for server in servers {
@@ -360,6 +364,7 @@ impl LoadBalancer {
     /// An HSM has answered, on whatever connection.
     pub fn answered(&mut self, key: HsmKey, now: Timestamp) -> Option<HealthEvent> {
         let hsm = self.hsms.get_mut(&key)?;
+        self.allowance.record_answer(key);
         hsm.heard = hsm.heard.max(now);
         hsm.pinged = None;
         let was = std::mem::replace(&mut hsm.health, HsmHealth::Alive);
@@ -382,6 +387,7 @@ impl LoadBalancer {
                 self.failed(entry_point, now, random, AttemptError::Broken);
             }
         }
+        self.update_allowance(key, now, error);
         let hsm = self.hsms.get_mut(&key)?;
         match error {
             AttemptError::Again => None,
@@ -411,6 +417,29 @@ impl LoadBalancer {
                 last.is_none().then(|| HealthEvent::Died(hsm.name()))
             }
         }
+    }
+
+    fn update_allowance(&mut self, key: HsmKey, now: Timestamp, error: AttemptError) {
+        // An entry that is not listed may be another address of the same HSM.
+        let is_listed = self.hsms.get(&key).is_some_and(|hsm| hsm.listed);
+        if !is_listed || !matches!(error, AttemptError::Silent | AttemptError::NotConnected) {
+            return;
+        }
+        // Each waiting thread reports the same silence. A failed probe is no news while some HSM serves.
+        let is_news = !self.is_dead(key);
+        let are_all_dead = self.hsms.iter().all(|(key, hsm)| !hsm.listed || self.is_dead(*key));
+        if (is_news || are_all_dead) && self.allowance.record_failure(key, now) {
+            return;
+        }
+        if is_news && error == AttemptError::Silent {
+            self.allowance.record_silence(key, now);
+        }
+    }
+
+    /// What timeouts add to each round trip, after several HSMs have failed at once.
+    #[must_use]
+    pub fn delay_allowance(&self, now: Timestamp) -> Duration {
+        self.allowance.at(now)
     }
 
     /// The ping that a [`StallDetector`] asked for was not sent.

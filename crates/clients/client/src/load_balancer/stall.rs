@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use super::{HsmKey, LoadBalancer, Timestamp};
 
-/// The client pings an HSM that has been silent for this long, plus two round trips.
+/// The client pings an HSM that has been silent for this long, plus two round trips. Each includes the
+/// [`LoadBalancer::delay_allowance`].
 pub const OVERDUE: Duration = Duration::from_millis(50);
-/// The HSM is dead if a ping takes longer than this, plus two round trips.
+/// The HSM is dead if a ping takes longer than this, plus two such round trips.
 pub const PONG: Duration = crate::config::PING_TIMEOUT_DEFAULT;
 /// The check interval grows to the request's waiting time divided by this, so that a queue does not flood a busy HSM
 /// with pings.
@@ -58,7 +59,9 @@ impl StallDetector {
         if balancer.is_dead(key) {
             return StallAction::Leave;
         }
+        let allowance = balancer.delay_allowance(now);
         let Some(hsm) = balancer.hsms.get_mut(&key) else { return StallAction::Leave };
+        let round_trip = hsm.round_trip + allowance;
         let answers = hsm.load.answers();
         if answers != self.answers {
             self.answers = answers;
@@ -66,8 +69,7 @@ impl StallDetector {
         }
         self.quiet_since = self.quiet_since.max(hsm.heard);
         let quiet = now.saturating_sub(self.quiet_since);
-        let overdue =
-            (OVERDUE + 2 * hsm.round_trip).max(now.saturating_sub(self.begun) / OF_ITS_TIME);
+        let overdue = (OVERDUE + 2 * round_trip).max(now.saturating_sub(self.begun) / OF_ITS_TIME);
         if quiet < overdue {
             return StallAction::Wait(overdue - quiet);
         }
@@ -77,7 +79,7 @@ impl StallDetector {
                 StallAction::Ping
             }
             Some(since) => {
-                let left = (since + PONG + 2 * hsm.round_trip).saturating_sub(now);
+                let left = (since + PONG + 2 * round_trip).saturating_sub(now);
                 StallAction::Wait(left.clamp(Duration::from_millis(1), RECHECK))
             }
         }

@@ -87,6 +87,40 @@ pub(super) fn go_in_time(
 }
 
 #[test]
+fn timeouts_grow_while_several_hsms_fail_at_once_and_shrink_again() {
+    let (mut balancer, [a, b, c]) = three();
+    for expected in [50, 100, 200, 400, 800, 800] {
+        for _thread in 0..3 {
+            balancer.failed(a, ms(0), 7, AttemptError::Silent);
+            balancer.failed(b, ms(0), 7, AttemptError::NotConnected);
+            balancer.failed(c, ms(0), 7, AttemptError::NotConnected);
+        }
+        assert_eq!(balancer.delay_allowance(ms(0)), ms(expected));
+        balancer.answered(a, ms(0));
+    }
+    balancer.answered(b, ms(0));
+    let mut check = |now| StallDetector::new(now, 0).check(&mut balancer, a, now);
+    assert_eq!(check(ms(0)), StallAction::Wait(OVERDUE + ms(1_600)));
+    assert_eq!(check(ms(60_000)), StallAction::Wait(OVERDUE + ms(800)));
+    assert_eq!(check(ms(300_000)), StallAction::Wait(OVERDUE));
+}
+
+#[test]
+fn timeouts_stay_short_while_hsms_fail_one_at_a_time() {
+    let (mut balancer, [dead, b, c]) = three();
+    balancer.failed(dead, ms(0), 7, AttemptError::NotConnected);
+    for (frozen, at) in [(b, 100), (c, 200), (b, 300)] {
+        balancer.failed(frozen, ms(at), 7, AttemptError::Silent);
+        balancer.failed(frozen, ms(at), 7, AttemptError::NotConnected);
+        balancer.failed(dead, ms(at), 7, AttemptError::NotConnected);
+        balancer.answered(frozen, ms(at));
+    }
+    balancer.failed(b, ms(400), 7, AttemptError::Silent);
+    balancer.failed(c, ms(3_000), 7, AttemptError::Silent);
+    assert_eq!(balancer.delay_allowance(ms(3_000)), ms(0));
+}
+
+#[test]
 fn one_configured_server_is_enough_to_know_all_hsms() {
     let (balancer, keys) = three();
     assert_eq!(balancer.keys().count(), 3);
