@@ -17,7 +17,7 @@ sys.path.append(str(Path(__file__).resolve().parents[3] / "deploy/appliance"))
 import build_image  # noqa: E402
 import debian_packages  # noqa: E402
 from debian import cached, output_of  # noqa: E402
-from guest import FILES, TIMEOUT_SECONDS, address_of  # noqa: E402
+from guest import CPU, FILES, TIMEOUT_SECONDS, address_of  # noqa: E402
 from runner import GATEWAY, sh, wait_for  # noqa: E402
 
 SERVER_PORT = 2226
@@ -70,7 +70,7 @@ class ApplianceGuest:
                                      "--ctrl", f"type=unixio,path={tpm_socket}"])
         wait_for("swtpm listens", tpm_socket.exists)
         self.qemu = subprocess.Popen([
-            "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere,+rdrand", "-m", "1024", *self.options,
+            "qemu-system-x86_64", "-accel", "tcg", "-cpu", CPU, "-m", "1024", *self.options,
             "-machine", "q35", "-nodefaults", "-display", "none", "-no-reboot", "-serial", "chardev:console",
             "-chardev", f"socket,id=console,path={self.files}/console.sock,server=on,wait=off,logfile={self.files}/console.log",
             "-qmp", f"unix:{self.files}/qmp.sock,server=on,wait=off",

@@ -14,13 +14,13 @@ import boto3
 import debian
 import PyKCS11
 from appliance_guest import ApplianceGuest, configure, make_image
-from guest import Guest, busybox_root
+from guest import CPU, Guest, busybox_root
 from owner import PROGRAMS, laptop
 from runner import GATEWAY, isolate, sh
 
 CLIENTS, ROUNDS, ROUND_SECONDS = 8, 5, 3
 # The manual's machine. Neither kernel isolates page tables on it.
-MACHINE = ["-cpu", "Westmere,+rdrand,vendor=AuthenticAMD", "-m", "1024"]
+MACHINE = ["-cpu", f"{CPU},vendor=AuthenticAMD", "-m", "1024"]
 P256 = bytes.fromhex("06082a8648ce3d030107")
 PASSWORD = "a-test-password"
 S3_URL = f"http://{GATEWAY}:9000"

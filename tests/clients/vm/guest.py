@@ -26,6 +26,9 @@ ADDRESS = "10.88.255.2"
 SHELL_PORT = 23
 # Emulation is slow, and other tests share the processors.
 TIMEOUT_SECONDS = 800
+# Without AVX2: its emulation is slower than the code that it would replace. Without cmpxchg16b: qemu 7.2 can leave an
+# operand in the flags after it, and the kernel then panics.
+CPU = "Westmere,+rdrand,-cx16"
 USER = "user"
 FILES = Path("/run/guest")
 STARTED_AT = time.monotonic()
@@ -192,8 +195,7 @@ class Guest:
         disks = [word for name in ["vda", "vdb"] for word in ["-drive", f"file={self.files / name},format=raw,if=virtio"]]
         # Linux shares the processors among sessions, and each HSM of the tests that run beside this one has its own.
         self.qemu = subprocess.Popen([
-            # Without AVX2: its emulation is slower than the code that it would replace.
-            "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere,+rdrand", "-m", "3072", *self.options,
+            "qemu-system-x86_64", "-accel", "tcg", "-cpu", CPU, "-m", "3072", *self.options,
             "-machine", "q35", "-nodefaults", "-display", "none", "-no-reboot", "-serial", f"file:{self.console}",
             "-kernel", self.kernel.image, "-initrd", self.files / "initramfs.cpio",
             "-append", " ".join(KERNEL_OPTIONS), *disks,
