@@ -34,10 +34,14 @@ impl Signer {
         Self(pair.expect("a P-256 key"))
     }
 
+    /// ECDSA with SHA-256, DER.
+    pub(crate) fn sign(&self, message: &[u8]) -> Vec<u8> {
+        self.0.sign(&SystemRandom::new(), message).expect("a signature").as_ref().to_vec()
+    }
+
     /// A certificate whose signed part is `signed`, whatever that is.
     pub(crate) fn certificate(&self, signed: &[u8]) -> Vec<u8> {
-        let signature = self.0.sign(&SystemRandom::new(), signed).expect("a signature");
-        let signature = element(BIT_STRING, &[&[0], signature.as_ref()].concat());
+        let signature = element(BIT_STRING, &[vec![0], self.sign(signed)].concat());
         element(SEQUENCE, &[signed, &ECDSA_SHA256, &signature].concat())
     }
 }

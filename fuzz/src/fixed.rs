@@ -17,6 +17,8 @@ pub(crate) const CLUSTER: &[u8] = include_bytes!("fixed/cluster.der");
 pub(crate) const CLUSTER_KEY: &[u8] = include_bytes!("fixed/cluster.p8");
 /// An HSM's certificate under [`CLUSTER`].
 pub(crate) const LEAF: &[u8] = include_bytes!("fixed/leaf.der");
+/// The audit certificate of `hsm-abcdefghijk` under [`CLUSTER`]. Its key is [`CA_KEY`].
+pub(crate) const AUDIT: &[u8] = include_bytes!("fixed/audit.der");
 /// The customerCA that signs with RSA-PSS.
 pub(crate) const RSA_CA: &[u8] = include_bytes!("fixed/rsa_ca.der");
 /// Its RSA-2048 key, PKCS#8.

@@ -1,7 +1,10 @@
-//! What an appliance's init reads from anybody: the configuration on its disk, and replies by DHCP.
+//! What an appliance's init reads from anybody: the configuration and the sealed key on its disk, and replies by DHCP.
 
-use strongroom_appliance_init::parse_dhcp_for_fuzzing;
+use strongroom_appliance_init::{fuzzing, parse_dhcp_for_fuzzing};
 use strongroom_protocols::appliance::layout::{ApplianceConfiguration, CONFIGURATION_MAGIC};
+use strongroom_seal_providers::tpm::fuzzing::{is_volume_seal, with_fitting_policy};
+
+use crate::input::long;
 
 /// An accepted configuration survives a round trip.
 pub(super) fn configuration(data: &[u8]) -> bool {
@@ -38,4 +41,23 @@ pub(super) fn dhcp_reply_seeds() -> Vec<Vec<u8>> {
     [2, 5, 6]
         .map(|kind| [&header[..], &[53, 1, kind], options.as_flattened(), &[255]].concat())
         .into()
+}
+
+/// A block with the volume's sealed key. Its policy must fit its PCR values.
+pub(super) fn seal(data: &[u8]) -> bool {
+    let Some(sealed) = fuzzing::sealed_key(data) else { return false };
+    assert!(data.starts_with(&long(&sealed)));
+    if let Some(mut fitted) = with_fitting_policy(&sealed) {
+        assert!(is_volume_seal(&fitted));
+        fitted[0] ^= 1;
+        assert!(!is_volume_seal(&fitted));
+    }
+    is_volume_seal(&sealed)
+}
+
+pub(super) fn seal_seeds() -> Vec<Vec<u8>> {
+    // Five PCR values, and a stored object.
+    let draft = [&[7_u8; 5 * 32][..], &b"\0\0\0\0\0\x01a\0\x01b\0\x01c\0\x01d"[..]].concat();
+    let block = long(&with_fitting_policy(&draft).expect("a sealed key"));
+    vec![[block, vec![0; 16]].concat()]
 }

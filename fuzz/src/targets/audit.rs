@@ -78,10 +78,10 @@ pub(super) fn file_seeds() -> Vec<Vec<u8>> {
     vec![(lines.join("\n") + "\n").into_bytes()]
 }
 
-const HSM: &str = "hsm-abcdefghijk";
+pub(super) const HSM: &str = "hsm-abcdefghijk";
 
 /// A fixed key, so that stored inputs stay valid.
-fn signing_key() -> SigningKey {
+pub(super) fn signing_key() -> SigningKey {
     SigningKey::from_pkcs8(include_bytes!("../fixed/ca.p8")).expect("a P-256 key")
 }
 

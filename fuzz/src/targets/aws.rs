@@ -1,8 +1,10 @@
-//! What anyone can send to the control plane or a gateway: signed requests, and CBOR bodies. Also AWS's profiles.
+//! What anyone can send to the control plane or a gateway: signed requests, and CBOR and JSON bodies. Also AWS's profiles,
+//! and the responses of S3.
 
-use strongroom_aws::cbor;
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::sigv4::{self, Request, SecretAccessKey, Signer};
+use strongroom_aws::{cbor, json, s3, xml};
+use strongroom_files::escape::is_unprintable;
 
 const SIGNER: Signer<'static> = Signer {
     key: "AKIDEXAMPLE000000000",
@@ -63,20 +65,24 @@ pub(super) fn cbor(data: &[u8]) -> bool {
     true
 }
 
-pub(super) fn cbor_seeds() -> Vec<Vec<u8>> {
+fn sample_document() -> Document {
     let items = [
         Document::Integer(-70_000),
         Document::Bool(true),
         Document::Null,
         Document::Time(1_800_000_000_123),
     ];
-    let document = DocumentBuilder::default()
+    DocumentBuilder::default()
         .text("ClusterId", "cluster-abc")
         .blob("Data", b"\x00\x01")
-        .list("Items", items);
+        .list("Items", items)
+        .done()
+}
+
+pub(super) fn cbor_seeds() -> Vec<Vec<u8>> {
     // Java's SDK writes maps, lists and texts of indefinite length.
     vec![
-        cbor::encode(&document.done()),
+        cbor::encode(&sample_document()),
         b"\xbf\x61a\x9f\x7f\x61b\x61c\xff\xf9\x3c\x00\xff\xff".to_vec(),
     ]
 }
@@ -96,5 +102,50 @@ pub(super) fn profile_seeds() -> Vec<Vec<u8>> {
         b"[services a]\ns3 =\n# c\n  endpoint_url = b\nkms =\n".to_vec(),
         b"[default]\ns3 =\n  addressing_style = path\n[profile  'a b'] # c\nROLE_ARN: arn:aws\n"
             .to_vec(),
+    ]
+}
+
+/// A document survives a round trip.
+pub(super) fn json(data: &[u8]) -> bool {
+    let Ok(document) = json::decode(data) else { return false };
+    assert_eq!(json::decode(&json::encode(&document)), Ok(document));
+    true
+}
+
+pub(super) fn json_seeds() -> Vec<Vec<u8>> {
+    vec![
+        json::encode(&sample_document()),
+        br#"{"a":[[{"b":"\ud83d\ude00\n"}],-1.5e300,18446744073709551615],"c":{}}"#.to_vec(),
+    ]
+}
+
+/// A body as a page of a list, as a refusal, and as text to escape. A list ends, an error is short and safe to print,
+/// and a region can't change the host's domain.
+pub(super) fn s3(data: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(data);
+    if !text.contains(char::is_control) {
+        let element = xml::element(&format!("<E>{}</E>", xml::escaped(&text)), "E");
+        assert_eq!(element.unwrap_or_default(), *text);
+    }
+    for status in [301, 400, 403] {
+        let (error, region) = s3::fuzzing::refusal(status, data);
+        assert!(!error.contains(is_unprintable) && error.len() < 16 * 1024, "{error:?}");
+        let region = region.unwrap_or_default();
+        assert!(region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-'));
+    }
+    let objects = s3::fuzzing::list(&text, "new/", "a").unwrap_or_default();
+    assert!(objects.iter().all(|(name, _)| name.as_str() > "a"));
+    !objects.is_empty()
+}
+
+pub(super) fn s3_seeds() -> Vec<Vec<u8>> {
+    let object =
+        |key: &str| format!("<Contents><Key>{}</Key><Size>7</Size></Contents>", xml::escaped(key));
+    let error =
+        "<Code>RequestTimeout</Code><Message>a &lt;b&gt;.</Message><Region>eu-west-3</Region>";
+    vec![
+        ["new/", "new/a", "new/b&c", "old/d"].map(object).concat().into_bytes(),
+        format!("{}<NextContinuationToken>t</NextContinuationToken>", object("new/b")).into_bytes(),
+        format!("<Error>{error}</Error>").into_bytes(),
     ]
 }

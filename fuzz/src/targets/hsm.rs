@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use strongroom_crypto::Key;
-use strongroom_hsm::fuzzing::{self, Issuer};
+use strongroom_hsm::fuzzing::{self, BackupRecipients, Issuer};
 use strongroom_wire::frame;
 use strongroom_wire::limits::FRAME_BYTES_BEFORE_ATTACH_MAX;
 
@@ -143,12 +143,27 @@ pub(super) fn newcomer_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// A backup under a known key: its head and its parts.
+const BACKUP_KEY: [u8; 32] = [7; 32];
+
+/// A backup under a known key: its head and its parts. A recipient yields the key that was sealed to it, or nothing.
 pub(super) fn backup(data: &[u8]) -> bool {
-    fuzzing::backup(data)
+    let keys = recipients().open(data.get(BACKUP_KEY.len()..).unwrap_or_default());
+    assert!(keys.iter().all(|key| key.ct_eq(&BACKUP_KEY)));
+    fuzzing::backup(data) || !keys.is_empty()
+}
+
+fn recipients() -> &'static BackupRecipients {
+    static RECIPIENTS: OnceLock<BackupRecipients> = OnceLock::new();
+    RECIPIENTS.get_or_init(|| BackupRecipients::new(&BACKUP_KEY).expect("new keys"))
 }
 
 pub(super) fn backup_seeds() -> Vec<Vec<u8>> {
     let secrets = strongroom_store::ClusterSecrets::generate().expect("new secrets").to_bytes();
-    vec![fuzzing::backup_of(&[secrets.as_bytes(), b"one", b"two"]), fuzzing::backup_of(&[b"alone"])]
+    let header = recipients().header().expect("a header");
+    assert_eq!(recipients().open(&header).len(), 3);
+    vec![
+        fuzzing::backup_of(&[secrets.as_bytes(), b"one", b"two"]),
+        fuzzing::backup_of(&[b"alone"]),
+        [BACKUP_KEY.to_vec(), header].concat(),
+    ]
 }

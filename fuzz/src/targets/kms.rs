@@ -1,6 +1,8 @@
 //! The KMS gateway's own parsers: key policies, the Kubernetes plugin's framing, STS's forms and tokens, and an emulator's seeds.
 
-use strongroom_kms::fuzzing;
+use strongroom_aws::json;
+use strongroom_aws::sigv4::{self, Request};
+use strongroom_kms::{XKS_PATH, fuzzing};
 
 /// A policy is parsed, reviewed and evaluated.
 pub(super) fn policy(data: &[u8]) -> bool {
@@ -71,13 +73,23 @@ pub(super) fn session_token_seeds() -> Vec<Vec<u8>> {
     vec![fuzzing::sample_session_token().into_bytes()]
 }
 
-/// A form is read or refused.
+/// A form is read or refused. Neither a role nor a session's name can add a part to the session's ARN.
 pub(super) fn sts_form(data: &[u8]) -> bool {
+    for name in fuzzing::web_identity_form(data).into_iter().flatten() {
+        assert!(!name.is_empty() && !name.contains(['/', ':']) && !name.contains(char::is_control));
+    }
     fuzzing::sts_form(data)
 }
 
 pub(super) fn sts_form_seeds() -> Vec<Vec<u8>> {
-    vec![b"Action=AssumeRole&RoleArn=arn%3Aaws%3Aiam%3A%3A000000000000%3Arole%2Fci&RoleSessionName=a+b".to_vec()]
+    let web_identity =
+        b"Action=AssumeRoleWithWebIdentity&RoleArn=arn%3Aaws%3Aiam%3A%3A111122223333%3Arole%2Fci\
+        &RoleSessionName=web&WebIdentityToken=aa.bb.cc%0A&DurationSeconds=900&PolicyArns=";
+    assert!(fuzzing::web_identity_form(web_identity).is_some());
+    vec![
+        b"Action=AssumeRole&RoleArn=arn%3Aaws%3Aiam%3A%3A000000000000%3Arole%2Fci&RoleSessionName=a+b".to_vec(),
+        web_identity.to_vec(),
+    ]
 }
 
 /// A symmetric ciphertext's header.
@@ -87,4 +99,47 @@ pub(super) fn ciphertext(data: &[u8]) -> bool {
 
 pub(super) fn ciphertext_seeds() -> Vec<Vec<u8>> {
     vec![vec![1; 65], [&b"\x15arn:aws:kms:r:1:key/k"[..], &[0; 33]].concat()]
+}
+
+/// What is read before any signature: a path of the external key store proxy, a body's tag with key material, and an
+/// emulator's session token.
+pub(super) fn request(data: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(data);
+    let label = fuzzing::xks_label(&text);
+    if let Some(label) = label {
+        assert!(!label.contains('/') && text.starts_with(&format!("{XKS_PATH}/keys/{label}/")));
+    }
+    let had_material = json::decode(data).is_ok_and(|mut input| {
+        let had_material = fuzzing::take_material_tag(&mut input);
+        assert!(!fuzzing::take_material_tag(&mut input), "key material is left in the request");
+        had_material
+    });
+    let token = emulator_token(data);
+    assert_eq!(emulator_token(token.as_bytes()), token);
+    label.is_some() || had_material || token.as_bytes() == data
+}
+
+/// The token of the session that an emulator finds for this one. It must be of the request's access key.
+fn emulator_token(token: &[u8]) -> String {
+    let authorization = format!(
+        "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20270115/us-east-1/kms/aws4_request, SignedHeaders=host, Signature={}",
+        "0".repeat(64)
+    );
+    let headers = [("authorization", authorization.as_bytes()), ("x-amz-security-token", token)];
+    let request = Request { method: "POST", path: "/", query: "", headers: &headers, body: &[] };
+    let (access_key, token) = fuzzing::emulator_session(&request);
+    assert_eq!(access_key, sigv4::claimed_key(&request).unwrap_or_default());
+    token
+}
+
+pub(super) fn request_seeds() -> Vec<Vec<u8>> {
+    let tag = r#"{"TagKey":"_custom_key_material_","TagValue":"AAAA"}"#;
+    let seeds = [
+        format!("{XKS_PATH}/health"),
+        format!("{XKS_PATH}/keys/a.b/encrypt"),
+        format!("{XKS_PATH}/keys/a/metadata"),
+        format!(r#"{{"Tags":[{tag},{{"TagKey":"a"}},{tag}]}}"#),
+        emulator_token(&[]),
+    ];
+    seeds.map(String::into_bytes).into()
 }

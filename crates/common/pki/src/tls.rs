@@ -91,7 +91,8 @@ macro_rules! handshake_signatures {
                 return Err(PeerIncompatible::Tls12NotOffered.into());
             }
             let key = parse(certificate)?.public_key;
-            match is_tls12_signature_valid(message, &key, signed, &self.algorithms) {
+            let (scheme, signature) = (signed.scheme, signed.signature());
+            match is_tls12_signature_valid(message, &key, scheme, signature, &self.algorithms) {
                 Ok(true) => Ok(HandshakeSignatureValid::assertion()),
                 Ok(false) => Err(CertificateError::BadSignature.into()),
                 Err(_) => Err(CertificateError::BadEncoding.into()),
@@ -160,7 +161,8 @@ impl ClientCertVerifier for TlsVerifier {
 fn is_tls12_signature_valid(
     message: &[u8],
     key: &[u8],
-    signed: &DigitallySignedStruct,
+    scheme: SignatureScheme,
+    signature: &[u8],
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> der::Result<bool> {
     let info = SubjectPublicKeyInfoRef::from_der(key)?;
@@ -169,11 +171,11 @@ fn is_tls12_signature_valid(
     let algorithm = algorithms
         .mapping
         .iter()
-        .filter(|(scheme, _)| *scheme == signed.scheme)
+        .filter(|(known, _)| *known == scheme)
         .flat_map(|(_, algorithms)| algorithms.iter())
         .find(|algorithm| algorithm.public_key_alg_id().as_ref() == key_algorithm.as_slice());
     Ok(algorithm.zip(info.subject_public_key.as_bytes()).is_some_and(|(algorithm, key)| {
-        algorithm.verify_signature(key, message, signed.signature()).is_ok()
+        algorithm.verify_signature(key, message, signature).is_ok()
     }))
 }
 
@@ -186,4 +188,16 @@ fn parse(certificate: &[u8]) -> Result<Certificate, Error> {
 #[must_use]
 pub fn server_name_for(customer_ca: &crate::Certificate) -> String {
     format!("{}.strongroom.invalid", strongroom_files::hex(&customer_ca.public_key_sha256()[..16]))
+}
+
+/// Entry points for the fuzz targets.
+#[doc(hidden)]
+pub mod fuzzing {
+    /// Whether a TLS 1.2 peer with this key (SubjectPublicKeyInfo) has signed the message under this scheme.
+    #[must_use]
+    pub fn tls12_signature(message: &[u8], key: &[u8], scheme: u16, signature: &[u8]) -> bool {
+        let algorithms = super::aws_lc_rs::default_provider().signature_verification_algorithms;
+        super::is_tls12_signature_valid(message, key, scheme.into(), signature, &algorithms)
+            .unwrap_or(false)
+    }
 }

@@ -23,6 +23,8 @@ mod auditor;
 mod cache;
 mod context;
 mod form;
+#[doc(hidden)]
+pub mod fuzzing;
 mod health;
 mod inspector;
 mod model;

@@ -160,8 +160,7 @@ impl Console {
             .get(COOKIE)
             .map(|value| String::from_utf8_lossy(value.as_bytes()))
             .unwrap_or_default();
-        let cookie =
-            header.split(';').find_map(|pair| pair.trim().strip_prefix(&name)?.strip_prefix('='));
+        let cookie = cookie_value(&header, &name);
         let session = cookie.and_then(|cookie| self.sessions.find(cookie, !request.is_live(), now));
         let message =
             if cookie.is_some() { "Your session has ended." } else { "You are not signed in." };
@@ -179,6 +178,11 @@ impl Console {
         let secure = if self.sessions.url.is_tls { "; Secure" } else { "" };
         format!("{}={value}; Path=/; HttpOnly; SameSite=Strict{secure}", self.cookie_name())
     }
+}
+
+/// The first cookie of this name in a Cookie header.
+pub(crate) fn cookie_value<'a>(header: &'a str, name: &str) -> Option<&'a str> {
+    header.split(';').find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
 /// The page at the request's path. Forms post to their own page, so a refusal appears above the form.

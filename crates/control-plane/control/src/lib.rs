@@ -33,6 +33,8 @@ mod api_error;
 mod backups;
 mod control_plane;
 mod error;
+#[doc(hidden)]
+pub mod fuzzing;
 mod history;
 mod identity;
 mod ids;

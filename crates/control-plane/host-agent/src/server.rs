@@ -240,6 +240,21 @@ fn check_id(hsm: &HsmDescription) -> Result {
     }
 }
 
+/// Entry points for the fuzz targets.
+#[doc(hidden)]
+pub mod fuzzing {
+    use std::io::Read;
+
+    /// The first line of a stream that arrives in two pieces, and whether it is a request.
+    #[must_use]
+    pub fn request(first: &[u8], second: &[u8]) -> (Vec<u8>, bool) {
+        let line = super::read_line(&mut Read::chain(first, second));
+        let line = line.map(|line| line.to_vec()).unwrap_or_default();
+        let is_request = serde_json::from_slice::<super::AgentRequest>(&line).is_ok();
+        (line, is_request)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,6 +7,7 @@ use rcgen::SigningKey as _;
 use strongroom_wire::admin::{DEVICE_CONTEXT, DeviceStatement, SignedDevice};
 use strongroom_wire::read_buffer::ReadBuffer;
 
+pub use crate::backup::fuzzing::BackupRecipients;
 use crate::certificates::client_chain::{anchor_of, check_trust_anchor};
 use crate::certificates::{
     CertificateError, CertificateRole, LeafContent, P256Key, check_owner, device_certificate,
@@ -144,8 +145,14 @@ pub fn endorsement(chain: &[Vec<u8>], trust_anchor: &[u8], device_key: &[u8]) ->
 /// Whether a TLS client with this chain (DER, its own certificate first) may connect under this trust anchor.
 #[must_use]
 pub fn client_chain(chain: &[Vec<u8>], trust_anchor: &[u8]) -> bool {
+    client_chain_at(chain, trust_anchor, strongroom_pki::calendar::now())
+}
+
+/// The same at this time, in seconds since 1970.
+#[must_use]
+pub fn client_chain_at(chain: &[Vec<u8>], trust_anchor: &[u8], now: u64) -> bool {
     let Ok(anchor) = strongroom_pki::Certificate::from_der(trust_anchor) else { return false };
-    anchor_of(&[(1, &anchor)], chain, strongroom_pki::calendar::now()).is_ok()
+    anchor_of(&[(1, &anchor)], chain, now).is_ok()
 }
 
 /// Whether an admin could register this chain (PEM) as a trust anchor.

@@ -1,11 +1,17 @@
-//! Entry points for the fuzz targets: a key policy, a call of the Kubernetes plugin, a form for STS, and a session token.
+//! Entry points for the fuzz targets: a key policy, a call of the Kubernetes plugin, a form for STS, session tokens,
+//! and the parts of a request that are read before its signature.
 
 use prost::Message as _;
+use strongroom_aws::document::Document;
+use strongroom_aws::input::Input;
+use strongroom_aws::sigv4::Request;
 
+use crate::account::Account;
 use crate::key::KeyValue;
 use crate::kubernetes;
 use crate::policy::{AccessRequest, KnownPrincipals, Policy};
 use crate::role::{RoleSession, SessionToken};
+use crate::sts::web_identity::AssumeRequest;
 
 /// Parses a policy, reviews it, and asks it. Returns whether the gateway would store it.
 #[must_use]
@@ -36,6 +42,38 @@ pub fn policy(text: &str) -> bool {
 #[must_use]
 pub fn sts_form(body: &[u8]) -> bool {
     crate::sts::protocol::decode_form(body).is_ok()
+}
+
+/// The role and the session's name of a valid AssumeRoleWithWebIdentity form for the account 111122223333.
+#[must_use]
+pub fn web_identity_form(body: &[u8]) -> Option<[String; 2]> {
+    let form = crate::sts::protocol::decode_form(body).ok()?;
+    let account = Account {
+        id: "111122223333".to_owned(),
+        region: "us-east-1".to_owned(),
+        is_emulator: false,
+    };
+    let request = AssumeRequest::parse(Input::of(&form), &account).ok()?;
+    Some([request.role, request.session_name].map(str::to_owned))
+}
+
+/// The key's label in a path of the external key store proxy.
+#[must_use]
+pub fn xks_label(path: &str) -> Option<&str> {
+    let (_, call) = crate::xks::route(path, crate::XKS_PATH).ok()?;
+    call.map(|(label, _)| label)
+}
+
+/// Takes the tag with key material out of a request. Returns whether it had one.
+pub fn take_material_tag(input: &mut Document) -> bool {
+    crate::operations::take_material_tag(input).is_some()
+}
+
+/// The access key and the token of the session that an emulator finds in a request.
+#[must_use]
+pub fn emulator_session(request: &Request<'_>) -> (String, String) {
+    let session = crate::emulator::Session::of(request);
+    (session.access_key.clone(), session.token())
 }
 
 /// `None` if this is no session token, and else whether it verifies under the key of [`sample_session_token`].

@@ -81,16 +81,7 @@ impl BootDisk {
     }
 
     fn seal_at(&self, offset: u64) -> Result<Option<Vec<u8>>> {
-        let block = self.read(offset, SEAL_BYTES)?;
-        if block.iter().all(|byte| *byte == 0) {
-            return Ok(None);
-        }
-        let sealed = block
-            .split_first_chunk()
-            .and_then(|(length, rest)| rest.get(..u16::from_be_bytes(*length).into()));
-        sealed
-            .map(|it| Some(it.to_vec()))
-            .ok_or_else(|| "the sealed key on the disk is damaged".to_owned())
+        parse_seal(&self.read(offset, SEAL_BYTES)?)
     }
 
     /// Writes the copies that differ, one after the other, and returns their block. An empty `sealed` makes the disk a
@@ -123,6 +114,19 @@ impl BootDisk {
             .map_err(failed(format!("cannot read {}", self.path.display())))?;
         Ok(bytes)
     }
+}
+
+/// The sealed key in a block; `None` if the block is blank.
+pub(crate) fn parse_seal(block: &[u8]) -> Result<Option<Vec<u8>>> {
+    if block.iter().all(|byte| *byte == 0) {
+        return Ok(None);
+    }
+    let sealed = block
+        .split_first_chunk()
+        .and_then(|(length, rest)| rest.get(..u16::from_be_bytes(*length).into()));
+    sealed
+        .map(|it| Some(it.to_vec()))
+        .ok_or_else(|| "the sealed key on the disk is damaged".to_owned())
 }
 
 #[cfg(test)]

@@ -10,6 +10,8 @@ mod clock;
 mod console;
 mod disk;
 mod disk_watch;
+#[doc(hidden)]
+pub mod fuzzing;
 mod kernel;
 mod log;
 mod network;

@@ -16,6 +16,7 @@ mod backup_key;
 mod comparison;
 mod copy;
 mod format;
+pub(crate) mod fuzzing;
 pub(crate) mod lineage;
 mod origin;
 mod recipients;

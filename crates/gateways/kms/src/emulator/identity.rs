@@ -18,10 +18,10 @@ const DEFAULT_USER: &str = "emulator";
 
 /// The content of a session token. It is not signed, since an emulator believes any claim.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Session {
+pub(crate) struct Session {
     /// The temporary access key that the token belongs to.
     #[prost(string, tag = "1")]
-    pub(super) access_key: String,
+    pub(crate) access_key: String,
     /// The access key whose rights the session has.
     #[prost(string, tag = "2")]
     pub(super) source_key: String,
@@ -33,12 +33,12 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn token(&self) -> String {
+    pub(crate) fn token(&self) -> String {
         URL_SAFE_NO_PAD.encode(self.encode_to_vec())
     }
 
     /// A request's session. A foreign token, or one of another access key, is ignored.
-    fn of(request: &Request<'_>) -> Self {
+    pub(crate) fn of(request: &Request<'_>) -> Self {
         let access_key = sigv4::claimed_key(request).unwrap_or_default();
         let token = request.text("x-amz-security-token");
         let bytes = token.and_then(|token| URL_SAFE_NO_PAD.decode(token).ok());

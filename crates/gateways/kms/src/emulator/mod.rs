@@ -9,6 +9,6 @@ mod seed;
 mod sts;
 mod yaml;
 
-pub(crate) use identity::Identity;
+pub(crate) use identity::{Identity, Session};
 pub use seed::Seed;
 pub(crate) use sts::STS;

@@ -4,7 +4,7 @@
 
 pub(crate) mod protocol;
 mod queue;
-mod web_identity;
+pub(crate) mod web_identity;
 
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::encoding::sha256_hex;

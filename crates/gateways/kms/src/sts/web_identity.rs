@@ -71,15 +71,15 @@ pub(super) fn assume_role(
     Ok(output.done())
 }
 
-struct AssumeRequest<'a> {
-    role: &'a str,
-    session_name: &'a str,
+pub(crate) struct AssumeRequest<'a> {
+    pub(crate) role: &'a str,
+    pub(crate) session_name: &'a str,
     token: &'a str,
     duration_seconds: u64,
 }
 
 impl<'a> AssumeRequest<'a> {
-    fn parse(input: Input<'a>, account: &Account) -> Result<Self> {
+    pub(crate) fn parse(input: Input<'a>, account: &Account) -> Result<Self> {
         // Some SDKs send an empty list as a name without a value.
         let is_unknown =
             |name: &&str| !PARAMETERS.contains(name) && input.text(name) != Ok(Some(""));

@@ -46,10 +46,28 @@ pub(crate) struct XksProxy {
 
 /// The calls that name a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum XksAction {
+pub(crate) enum XksAction {
     Metadata,
     Encrypt,
     Decrypt,
+}
+
+/// A key's label, and what to do with the key.
+pub(crate) type KeyCall<'a> = (&'a str, XksAction);
+
+/// The name of the call at this path, and its key if it has one.
+pub(crate) fn route<'a>(
+    path: &'a str,
+    prefix: &str,
+) -> Result<(&'static str, Option<KeyCall<'a>>)> {
+    let parts: Vec<&str> = path.strip_prefix(prefix).unwrap_or_default().split('/').collect();
+    Ok(match parts[..] {
+        ["", "health"] => ("GetHealthStatus", None),
+        ["", "keys", label, "metadata"] => ("GetKeyMetadata", Some((label, XksAction::Metadata))),
+        ["", "keys", label, "encrypt"] => ("Encrypt", Some((label, XksAction::Encrypt))),
+        ["", "keys", label, "decrypt"] => ("Decrypt", Some((label, XksAction::Decrypt))),
+        _ => bail!(INVALID_PATH, "Unknown path: check the key store's XksProxyUriPath."),
+    })
 }
 
 fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) -> Result<Document> {
@@ -57,16 +75,8 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
         .xks
         .as_ref()
         .ok_or_else(|| internal("the external key store proxy is not enabled"))?;
-    let parts: Vec<&str> =
-        request.path.strip_prefix(&proxy.path).unwrap_or_default().split('/').collect();
     let on_key;
-    (event.name, on_key) = match parts[..] {
-        ["", "health"] => ("GetHealthStatus", None),
-        ["", "keys", label, "metadata"] => ("GetKeyMetadata", Some((label, XksAction::Metadata))),
-        ["", "keys", label, "encrypt"] => ("Encrypt", Some((label, XksAction::Encrypt))),
-        ["", "keys", label, "decrypt"] => ("Decrypt", Some((label, XksAction::Decrypt))),
-        _ => bail!(INVALID_PATH, "Unknown path: check the key store's XksProxyUriPath."),
-    };
+    (event.name, on_key) = route(request.path, &proxy.path)?;
     if request.method != "POST" {
         bail!(WRONG_METHOD, "The proxy takes only POST.");
     }

@@ -13,6 +13,8 @@
 mod cluster;
 mod coverage;
 mod filter;
+#[doc(hidden)]
+pub mod fuzzing;
 mod names;
 mod search;
 mod summary;

@@ -10,6 +10,8 @@
 mod appliance;
 mod attestation;
 mod device;
+#[doc(hidden)]
+pub mod fuzzing;
 mod identity;
 mod measurements;
 mod objects;
