@@ -4,10 +4,14 @@
 //! - [`Bucket`]: the operations on objects.
 //! - `address`: its URL.
 //! - `request`: sends one signed request, with retries.
+//! - `listing`: collects the pages of a list.
 //! - `environment`: the variables that apply to a bucket.
 
 mod address;
 mod environment;
+#[doc(hidden)]
+pub mod fuzzing;
+mod listing;
 mod request;
 
 use std::fs::File;
@@ -24,7 +28,8 @@ use crate::sigv4::SecretAccessKey;
 use crate::{Environment, xml};
 use address::BucketAddress;
 pub use environment::{ENV_CALLER, environment};
-use request::{S3Client, S3Request};
+use listing::Listing;
+use request::{S3Client, S3Request, error_field};
 
 /// A larger file is uploaded and downloaded in parts of this size: S3 wants 5 MiB at least.
 const PART_BYTES: u64 = 8 << 20;
@@ -234,7 +239,7 @@ impl Bucket {
         let completed =
             self.client.send(&S3Request::post(key, &[("uploadId", upload)], body.as_bytes()))?;
         // The server may report an error in a successful response.
-        match xml::element(&completed.text(), "Code") {
+        match error_field(&completed.text(), "Code") {
             Some(code) => Err(io::Error::other(format!("the upload failed to complete: {code}"))),
             None => Ok(()),
         }
@@ -317,23 +322,16 @@ impl Bucket {
         // The empty name is the prefix itself.
         let directory =
             self.key(&format!("{directory}{}", if directory.is_empty() { "" } else { "/" }));
-        let mut found = Vec::new();
-        let (mut next, start) = (None, format!("{directory}{after}"));
+        let mut listing = Listing::new(&directory, after);
+        let (mut next, start) = (None::<String>, format!("{directory}{after}"));
         loop {
             let mut query = vec![("delimiter", "/"), ("list-type", "2"), ("prefix", &*directory)];
             query.extend(next.as_deref().map(|next| ("continuation-token", next)));
             query.extend((next.is_none() && !after.is_empty()).then_some(("start-after", &*start)));
             let page = self.client.send(&S3Request::get("", &query))?.text();
-            for object in xml::elements(&page, "Contents") {
-                let (key, size) = (xml::element(object, "Key"), xml::element(object, "Size"));
-                let name = key.and_then(|key| Some(key.strip_prefix(&directory)?.to_owned()));
-                let size = size.and_then(|size| size.parse().ok());
-                // A directory that somebody has made by hand is an object without a name in it.
-                found.extend(name.filter(|name| name.as_str() > after).zip(size));
-            }
-            next = xml::element(&page, "NextContinuationToken");
+            next = listing.add_page(&page)?;
             if next.is_none() {
-                return Ok(found);
+                return Ok(listing.objects);
             }
         }
     }

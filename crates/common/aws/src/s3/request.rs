@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
+use strongroom_files::escape;
 use strongroom_pki::calendar;
 use ureq::Agent;
 use ureq::http::{HeaderName, Request, header};
@@ -25,6 +26,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRIES_MAX: u32 = 3;
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+/// Enough for AWS's denials, which name a principal, a resource and a policy.
+const ERROR_FIELD_CHARS_MAX: usize = 1000;
 
 /// A request. Each is safe to repeat.
 #[derive(Clone, Copy)]
@@ -63,6 +66,7 @@ impl<'a> S3Request<'a> {
     }
 }
 
+#[derive(Default)]
 pub(super) struct S3Response {
     status: u16,
     pub(super) content_length: Option<u64>,
@@ -75,21 +79,32 @@ pub(super) struct S3Response {
 }
 
 impl S3Response {
+    /// A response without headers.
+    pub(super) fn new(status: u16, body: &[u8]) -> Self {
+        Self { status, body: body.to_vec(), ..Self::default() }
+    }
+
     pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
     /// Whether the server is busy, or has given up waiting for our bytes.
-    fn is_transient(&self) -> bool {
+    pub(super) fn is_transient(&self) -> bool {
         match self.status {
             400 => xml::element(&self.text(), "Code").is_some_and(|code| code == "RequestTimeout"),
             status => matches!(status, 408 | 429 | 500..),
         }
     }
 
-    fn to_error(&self, request: &S3Request<'_>) -> io::Error {
+    /// The region that a refusal names, if it is safe in a host name.
+    pub(super) fn region(&self) -> Option<String> {
+        let named = self.bucket_region.clone().or_else(|| xml::element(&self.text(), "Region"));
+        named.filter(|region| partition::is_region_name(region))
+    }
+
+    pub(super) fn to_error(&self, request: &S3Request<'_>) -> io::Error {
         let (text, status, S3Request { method, key, .. }) = (self.text(), self.status, request);
-        let element = |name| xml::element(&text, name).unwrap_or_default();
+        let element = |name| error_field(&text, name).unwrap_or_default();
         let message =
             format!("{method} {key}: {status} {} {}", element("Code"), element("Message"));
         let message = message.trim_end().trim_end_matches('.');
@@ -98,6 +113,12 @@ impl S3Response {
         let kind = if status == 404 { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
         io::Error::new(kind, format!("{message}{cure}"))
     }
+}
+
+/// An element of the server's error, made safe for terminals and logs.
+pub(super) fn error_field(body: &str, name: &str) -> Option<String> {
+    let text: String = xml::element(body, name)?.chars().take(ERROR_FIELD_CHARS_MAX).collect();
+    Some(escape::line(&text).into_owned())
 }
 
 /// The missing right, or the likely setting. The response to HEAD has no code.
@@ -196,11 +217,7 @@ impl S3Client {
 
     /// Moves to the region that a refusal names, if that is another. It never follows a URL that the server gives.
     fn follow_region(&self, used: &BucketLocation, response: &S3Response) -> io::Result<bool> {
-        let named =
-            response.bucket_region.clone().or_else(|| xml::element(&response.text(), "Region"));
-        let Some(region) =
-            named.filter(|region| *region != used.region && partition::is_region_name(region))
-        else {
+        let Some(region) = response.region().filter(|region| *region != used.region) else {
             return Ok(false);
         };
         tracing::info!("bucket {} is in region {region}, not {}", self.address.bucket, used.region);
@@ -277,6 +294,16 @@ impl BucketLocation {
 mod tests {
     use super::*;
     use crate::credentials::FallbackSource;
+
+    #[test]
+    fn servers_error_text_is_escaped_and_bounded() {
+        let message = "x".repeat(100_000);
+        let body = format!("<Code>a\u{1b}[2J</Code><Message>b\n{message}</Message>");
+        let response = S3Response::new(400, body.as_bytes());
+        let error = response.to_error(&S3Request::get("key", &[])).to_string();
+        assert!(error.starts_with(r"GET key: 400 a\u001b[2J b\u000axx"), "{error}");
+        assert!(error.len() < 2 * ERROR_FIELD_CHARS_MAX);
+    }
 
     #[test]
     fn at_aws_another_region_is_another_host() {
