@@ -75,9 +75,15 @@ async fn append(
     peer: &Peer,
     request: AppendEntriesRequest<TypeConfig>,
 ) -> Result<AppendEntriesResponse<u64>, RpcError> {
+    let vote = request.vote;
+    // openraft 0.9 goes on replicating after its leader has stepped down, and reads entries by their index. They may be
+    // the successor's by now. A peer that still follows us would append them to ours, and its log would match neither.
+    if shared.storage.durable().vote.leader_id > vote.leader_id {
+        tokio::time::sleep(BACKOFF).await;
+        return Err(rpc(&TransportError::Unreachable("this node no longer leads".to_owned())));
+    }
     let last: Option<LogId> =
         request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-    let vote = request.vote;
     let silence_ms = shared.silence_ms.load(Ordering::Acquire);
     let append = convert::to_append(request, shared.storage.kept(), silence_ms);
     let timeout = append_timeout(&append);

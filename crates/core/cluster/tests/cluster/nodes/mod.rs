@@ -4,6 +4,8 @@ mod copies;
 mod members;
 mod support;
 
+use std::sync::atomic::Ordering;
+
 use strongroom_cluster::MemberRole;
 use strongroom_vault::{ClientId, Entry, MajorityContact, NodeId, ReplicationError, Replicator};
 
@@ -119,6 +121,25 @@ fn two_of_five_voters_commit_nothing() {
     cluster.create(other, owner, "kept");
     cluster.net.heal();
     cluster.same_everywhere();
+}
+
+#[test]
+fn deposed_leader_does_not_send_its_successors_entries() {
+    let cluster = Cluster::of(3);
+    let (owner, net) = (cluster.set_up(1), &cluster.net);
+    cluster.lead(1);
+    cluster.same_everywhere();
+    *net.blocked.lock().unwrap() = Some((1, 3));
+    cluster.eventually("a heartbeat waits", |_| net.blocked_heartbeats.load(Ordering::Relaxed) > 0);
+    net.isolate(1);
+    // The order to send this entry waits behind the heartbeat.
+    cluster.node(1).propose(entry(owner.actor(), new_key(owner, "lost"))).unwrap_err();
+    cluster.create(2, owner, "kept");
+    net.heal();
+    cluster.same_everywhere();
+    *net.blocked.lock().unwrap() = None;
+    (0..20).for_each(|round| _ = cluster.create(1, owner, &format!("later {round}")));
+    assert_eq!(net.entries_under_old_votes.load(Ordering::Relaxed), 0);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use strongroom_vault::{
     Actor, Command, CommittedEntry, Endorsement, Entry, Handle, LogIndex, Member, NodeId, Outcome,
     ReplicationError, Replicator, State,
 };
-use strongroom_wire::peer::PeerRequest;
+use strongroom_wire::peer::{AppendEntries, PeerOperation, PeerRequest};
 use strongroom_wire::position::DiskPosition;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -32,6 +32,11 @@ const POLL: Duration = Duration::from_millis(5);
 pub(crate) struct Net {
     nodes: Mutex<BTreeMap<u64, Weak<Node>>>,
     cut: Mutex<BTreeSet<(u64, u64)>>,
+    /// Heartbeats on this link block their sender's task, so that they can't time out.
+    pub(crate) blocked: Mutex<Option<(u64, u64)>>,
+    pub(crate) blocked_heartbeats: AtomicU64,
+    /// Entries that were sent under a vote of an earlier term than their own.
+    pub(crate) entries_under_old_votes: AtomicU64,
 }
 
 impl Net {
@@ -52,6 +57,21 @@ impl Net {
         self.cut.lock().unwrap().clear();
     }
 
+    fn watch_append(&self, from: u64, to: u64, append: &AppendEntries) {
+        let term = append.vote.unwrap().term;
+        let later = append.entries.iter().filter(|entry| entry.place.unwrap().term > term);
+        self.entries_under_old_votes.fetch_add(later.count() as u64, Ordering::Relaxed);
+        let is_blocked = || *self.blocked.lock().unwrap() == Some((from, to));
+        if append.entries.is_empty() && is_blocked() {
+            self.blocked_heartbeats.fetch_add(1, Ordering::Relaxed);
+            tokio::task::block_in_place(|| {
+                while is_blocked() {
+                    std::thread::sleep(POLL);
+                }
+            });
+        }
+    }
+
     fn is_cut(&self, from: u64, to: u64) -> bool {
         self.cut.lock().unwrap().contains(&(from, to))
     }
@@ -69,6 +89,9 @@ struct Link {
 impl Transport for Link {
     fn call(&self, to: NodeId, _: &Peer, request: PeerRequest, _: Duration) -> CallFuture {
         let (net, from, to) = (self.net.clone(), self.from, to.0);
+        if let Some(PeerOperation::Append(append)) = &request.operation {
+            net.watch_append(from, to, append);
+        }
         Box::pin(async move {
             let silence = std::future::pending();
             if net.is_cut(from, to) {
@@ -397,6 +420,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        *self.net.blocked.lock().unwrap() = None;
         let numbers: Vec<u64> = self.running().map(|(number, _)| number).collect();
         for number in numbers {
             self.stop(number);
