@@ -1,9 +1,12 @@
 """Slots, configuration, `softhsm2-util`, and tokens that SoftHSM2 itself wrote."""
 
 import ctypes
+import errno
 import os
 import re
+import resource
 import sqlite3
+import struct
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -197,8 +200,8 @@ def many_tokens_are_listed_without_a_connection_each():
         slots = {module.getTokenInfo(slot).label.strip(): slot for slot in module.getSlotList()}
         assert "".join(sorted(slots)) == "abcefghijkl", slots
         assert all("CKM_ECDSA" in module.getMechanismList(slot) for slot in slots.values())
-        # The free slot's, and the connector for a program that gives up its rights.
-        assert len(os.listdir("/proc/self/fd")) - descriptors == 2
+        # The free slot's. For a program that gives up its rights: the connector, and its reserve.
+        assert len(os.listdir("/proc/self/fd")) - descriptors == 3
         user, random = os.geteuid(), ctypes.CDLL(str(MODULE)).C_GenerateRandom
         os.seteuid(user or 65534)
         try:
@@ -220,6 +223,62 @@ def many_tokens_are_listed_without_a_connection_each():
             assert error.value == p11.CKR_DEVICE_REMOVED, error
 
 
+def forbid_sockets(action):
+    """A seccomp filter for this thread, and for those that it starts."""
+    socket, socketpair = {"x86_64": (41, 53), "aarch64": (198, 199)}[os.uname().machine]
+    load_number, jump_if_equal, finish, allow = 0x20, 0x15, 0x06, 0x7FFF0000
+    code = [(load_number, 0, 0, 0), (jump_if_equal, 2, 0, socket), (jump_if_equal, 1, 0, socketpair), (finish, 0, 0, allow), (finish, 0, 0, action)]
+    instructions = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *it) for it in code))
+    no_new_privileges, set_seccomp, prctl = 38, 22, ctypes.CDLL(None).prctl
+    assert prctl(no_new_privileges, 1, 0, 0, 0) == 0
+    assert prctl(set_seccomp, 2, struct.pack("HP", len(code), ctypes.addressof(instructions))) == 0
+
+
+def use_tokens(module, names):
+    sessions = {label: log_in(module, label) for label in names}
+    template = [(p11.CKA_TOKEN, False), (p11.CKA_PRIVATE, True), (p11.CKA_VALUE_LEN, 32)]
+    keys = {label: session.generateKey([*template, (p11.CKA_LABEL, label)]) for label, session in sessions.items()}
+    for label in names * 2:
+        [found] = sessions[label].findObjects()
+        assert found.value() == keys[label].value() and sessions[label].getAttributeValue(found, [p11.CKA_LABEL]) == [label]
+    random = ctypes.CDLL(str(MODULE)).C_GenerateRandom
+    handles = [ctypes.c_ulong(session.session.value()) for session in sessions.values()]
+    with ThreadPoolExecutor(4) as threads:
+        codes = threads.map(lambda session: random(session, ctypes.create_string_buffer(32), ctypes.c_ulong(32)), handles * 20)
+        assert set(codes) == {p11.CKR_OK}
+
+
+def many_tokens_work_without_new_descriptors():
+    names, limits = "abcdefghij", resource.getrlimit(resource.RLIMIT_NOFILE)
+    for label in names:
+        init_token(label)
+    with library() as module:
+        # Not 0, because `poll` takes no more descriptors than the limit.
+        resource.setrlimit(resource.RLIMIT_NOFILE, (3, limits[1]))
+        try:
+            use_tokens(module, names)
+        finally:
+            resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    refuse, kill = 0x50000 | errno.EPERM, 0x80000000
+
+    def use_one_token():
+        with library() as module:
+            forbid_sockets(kill)
+            assert log_in(module, "j").generateRandom(8)
+
+    with ThreadPoolExecutor(1) as confined:
+        confined.submit(use_one_token).result()
+    with library() as module, ThreadPoolExecutor(1, initializer=forbid_sockets, initargs=[refuse]) as confined:
+        [deleted] = [slot for slot in module.getSlotList() if module.getTokenInfo(slot).label.strip() == "j"]
+        sh("$UTIL --delete-token --token j")
+        for _ in range(3):
+            assert confined.submit(module.openSession, deleted).exception().value == p11.CKR_DEVICE_REMOVED
+        # `log_in` asks each slot for its label.
+        slots = [slot for slot in module.getSlotList() if slot != deleted]
+        module.getSlotList = lambda: slots
+        confined.submit(use_tokens, module, names[:-1]).result()
+
+
 def files_hold_no_key_and_no_destroyed_object():
     secret = os.urandom(32)
     Path("aes").write_bytes(secret)
@@ -236,4 +295,5 @@ run_all([same_output_as_softhsm2, bad_arguments_leave_no_token, one_process_serv
          configuration_is_found_in_the_usual_places, the_file_selects_the_personality, softhsm2s_tokens_are_named_and_never_altered,
          a_damaged_token_does_not_hide_the_others, a_running_program_outlives_the_process_but_not_its_token,
          legacy_keys_are_imported_and_survive_a_restart, mechanisms_are_listed_in_the_configured_order,
-         many_tokens_are_listed_without_a_connection_each, files_hold_no_key_and_no_destroyed_object], [OURS])
+         many_tokens_are_listed_without_a_connection_each, many_tokens_work_without_new_descriptors,
+         files_hold_no_key_and_no_destroyed_object], [OURS])

@@ -169,8 +169,9 @@ impl TokenDirectory {
         let listing = TokenListing::read(&self.path).map_err(|e| Error::in_file(&self.path, e))?;
         let (mut slots, mut problems) = (Vec::<TokenSlot>::new(), Vec::new());
         let mut free = self.open_free_slot(&[])?;
+        let state = &free.directory_client.0;
         let is_lazy = listing.own.len() > EAGER_TOKENS_MAX
-            && free.directory_client.0.endpoint.local().is_some_and(|local| local.open_connector());
+            && state.endpoint.local().is_some_and(|local| local.open_connector(state));
         let postponed = if is_lazy { &listing.own[..] } else { &[] };
         let mut described = describe(&free.directory_client, postponed);
         for name in &listing.own {
@@ -255,8 +256,13 @@ impl TokenDirectory {
         config.personality = Some(Personality::SoftHsm2);
         // A long RSA key or a safe prime takes minutes, and softhsm2.conf has no setting for this.
         config.answer_timeout = std::time::Duration::from_secs(60 * 60);
-        Client::open_beside(config, self.options.clone(), sibling)
+        Client::open_beside(config, self.options.clone(), sibling).inspect(share_connections)
     }
+}
+
+/// Lets other tokens take the client's idle connections, if the directory has a connector.
+fn share_connections(client: &Client) {
+    client.0.endpoint.local().inspect(|local| local.share_connections(&client.0));
 }
 
 fn free_slot_id(used: &[u64]) -> u64 {

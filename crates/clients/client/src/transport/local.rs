@@ -28,14 +28,16 @@ use std::{
 
 use aws_lc_rs::digest;
 use rustix::process;
-use strongroom_wire::{frame::CONNECTOR_BYTE, message::Personality};
+use strongroom_wire::message::Personality;
 
 use super::{
     connection::{RequestFailure, unsent},
+    connector::{Connector, ConnectorError},
     socket::Socket,
 };
 use crate::{
     Error,
+    client::ClientState,
     config::{has_local_hsm, personality_name},
     lock::{lock, try_lock},
     softhsm2::MODULE_NAME,
@@ -46,6 +48,8 @@ use crate::{
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// How long a start may take. The first one has some thirty syncs, which may take half a second each.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a program that can't make sockets waits for one of its own. A long RSA key may hold it for minutes.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(600);
 /// The size limit of the starter's error message.
 const REASON_BYTES_MAX: usize = 1024;
 /// The only environment variables that the HSM gets. Others may hold a PIN.
@@ -79,7 +83,7 @@ struct DirectoryToken {
     socket_name: String,
     umask: u32,
     /// Opens connections to the process even after the program has changed its user. Shared with the token's siblings.
-    connector: Arc<Mutex<Option<Socket>>>,
+    connector: Arc<Mutex<Option<Connector>>>,
 }
 
 impl LocalHsm {
@@ -124,12 +128,27 @@ impl LocalHsm {
         }
     }
 
-    /// Opens the connector (`docs/spec/softhsm2.md`), and returns whether that worked.
-    pub(crate) fn open_connector(&self) -> bool {
-        let (Some(token), Ok(mut socket)) = (&self.token, self.connect()) else { return false };
-        let is_open = socket.write_all(&[CONNECTOR_BYTE]).is_ok();
-        *lock(&token.connector) = is_open.then_some(socket);
-        is_open
+    /// Opens the connector (`docs/spec/softhsm2.md`), and returns whether that worked. `client` is this token's, and idle.
+    pub(crate) fn open_connector(&self, client: &Arc<ClientState>) -> bool {
+        let open = || {
+            let reserve = client.pool.take_idle()?.socket().share();
+            // The client gets a new connection.
+            client.with_retries(Duration::ZERO, false, |_| Ok(())).ok()?;
+            let mut connector = Connector::new(self.connect().ok()?, reserve).ok()?;
+            connector.add_client(client);
+            *lock(&self.token.as_ref()?.connector) = Some(connector);
+            Some(())
+        };
+        open().is_some()
+    }
+
+    /// See [`Connector::add_client`].
+    pub(crate) fn share_connections(&self, client: &Arc<ClientState>) {
+        if let Some(token) = &self.token
+            && let Some(connector) = &mut *lock(&token.connector)
+        {
+            connector.add_client(client);
+        }
     }
 
     /// For a forked child. It never waits for the lock, whose holder may not exist.
@@ -182,10 +201,7 @@ impl LocalHsm {
 
     /// `None` if no HSM listens.
     fn try_connect(&self) -> Result<Option<Socket>, RequestFailure> {
-        if let Some(token) = &self.token
-            && let Some(connector) = &*lock(&token.connector)
-            && let Ok(socket) = connector.pass_new_socket(CONNECTOR_BYTE)
-        {
+        if let Some(socket) = self.connect_by_connector()? {
             return Ok(Some(socket));
         }
         let addresses = match &self.token {
@@ -209,6 +225,21 @@ impl LocalHsm {
             }
         }
         Ok(None)
+    }
+
+    /// `None` if there is no connector, or its process has ended.
+    fn connect_by_connector(&self) -> Result<Option<Socket>, RequestFailure> {
+        let Some(token) = &self.token else { return Ok(None) };
+        let deadline = Instant::now() + BUSY_TIMEOUT;
+        while Instant::now() < deadline {
+            let connected = lock(&token.connector).as_ref().map(Connector::connect);
+            match connected {
+                Some(Ok(socket)) => return Ok(Some(socket)),
+                Some(Err(ConnectorError::Busy)) => thread::sleep(Duration::from_millis(1)),
+                Some(Err(ConnectorError::Closed)) | None => return Ok(None),
+            }
+        }
+        Err(unsent("this program can't open a socket, and its other threads use all that it has"))
     }
 
     fn cure_for_access(&self) -> String {

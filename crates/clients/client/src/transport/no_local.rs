@@ -1,11 +1,13 @@
 //! Replaces `local` on platforms that can't run an HSM.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use strongroom_wire::message::Personality;
 
 use super::{connection::RequestFailure, socket::Socket};
 use crate::Error;
+use crate::client::ClientState;
 
 /// Has no values.
 pub(crate) enum LocalHsm {}
@@ -36,7 +38,11 @@ impl LocalHsm {
         match *self {}
     }
 
-    pub(crate) fn open_connector(&self) -> bool {
+    pub(crate) fn open_connector(&self, _: &Arc<ClientState>) -> bool {
+        match *self {}
+    }
+
+    pub(crate) fn share_connections(&self, _: &Arc<ClientState>) {
         match *self {}
     }
 

@@ -142,6 +142,13 @@ impl ConnectionPool {
         }
     }
 
+    /// Takes any idle connection out of the pool, and frees its place.
+    #[cfg(unix)]
+    pub(crate) fn take_idle(&self) -> Option<Connection> {
+        let connection = self.shards.iter().find_map(|PoolShard(shard)| lock(shard).pop())?;
+        Some(self.lease(connection).detach())
+    }
+
     /// The right to open a connection, if there are not too many.
     pub(crate) fn permit(&self) -> Option<PoolPermit<'_>> {
         self.open

@@ -1,5 +1,6 @@
-//! One connection to a token directory's process. Its Hello names the token.
+//! One connection to a token directory's process. Its last Hello names the token.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,36 +21,49 @@ pub(crate) struct TokenService {
     tokens: Arc<TokenRegistry>,
     channel: Channel,
     /// `None` before Hello.
-    selected: Option<(Arc<OpenToken>, ClientService)>,
+    selected: Option<SelectedToken>,
+    /// The tokens of earlier Hellos, by name. They count as connected, so the program's logins there stay.
+    earlier: HashMap<String, SelectedToken>,
     /// Whether the file was checked since the last read. Once is enough for a batch.
     is_refreshed: bool,
 }
 
+struct SelectedToken {
+    name: String,
+    token: Arc<OpenToken>,
+    service: ClientService,
+}
+
 impl TokenService {
     pub(crate) fn new(tokens: Arc<TokenRegistry>, channel: Channel) -> Self {
-        Self { tokens, channel, selected: None, is_refreshed: false }
+        Self { tokens, channel, selected: None, earlier: HashMap::new(), is_refreshed: false }
     }
 
     /// The service of this connection's token, whose state is now the file's.
     fn service(&mut self, request: &Request) -> Result<&mut ClientService, Refusal> {
-        let (_, service) = match &mut self.selected {
+        let named = match &request.operation {
+            Some(Operation::Hello(hello)) => Some(&hello.token),
+            _ => None,
+        };
+        if let Some(left) = self.selected.take_if(|_| named.is_some()) {
+            self.earlier.insert(left.name.clone(), left);
+        }
+        let selected = match &mut self.selected {
             Some(selected) => {
                 if !self.is_refreshed {
-                    selected.0.replicator.refresh()?;
+                    selected.token.replicator.refresh()?;
                     self.is_refreshed = true;
                 }
                 selected
             }
             unselected @ None => {
-                let token = match &request.operation {
-                    Some(Operation::Hello(hello)) => self.tokens.get(&hello.token)?,
-                    _ => self.tokens.get("")?,
-                };
+                let name = named.cloned().unwrap_or_default();
+                let token = self.tokens.get(&name)?;
                 let service = ClientService::new(&token.engine, self.channel.clone());
-                unselected.insert((token, service))
+                unselected.insert(SelectedToken { name, token, service })
             }
         };
-        Ok(service)
+        Ok(&mut selected.service)
     }
 }
 
@@ -59,12 +73,13 @@ impl RequestHandler for TokenService {
 
     fn frame_bytes_max(&self) -> usize {
         let selected = self.selected.as_ref();
-        selected.map_or(FRAME_BYTES_BEFORE_ATTACH_MAX, |(_, service)| service.frame_bytes_max())
+        selected.map_or(FRAME_BYTES_BEFORE_ATTACH_MAX, |it| it.service.frame_bytes_max())
     }
 
     fn idle_timeout(&self) -> Option<Duration> {
         match &self.selected {
-            Some((_, service)) => service.idle_timeout(),
+            _ if !self.earlier.is_empty() => None,
+            Some(selected) => selected.service.idle_timeout(),
             None => Some(Duration::from_millis(IDLE_BEFORE_LOGIN_MS_MAX)),
         }
     }

@@ -12,6 +12,7 @@ use std::{
         fd::{AsFd, BorrowedFd, OwnedFd},
         unix::net::{SocketAddr as UnixAddress, UnixStream},
     },
+    sync::Arc,
     time::Duration,
 };
 
@@ -28,12 +29,26 @@ use super::{KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, KEEPALIVE_PROBES, Socket};
 /// single connection that a middlebox has dropped.
 const UNACKNOWLEDGED_MS_MAX: u32 = 1_000;
 
-pub(super) type Handle = OwnedFd;
+pub(super) type Handle = Arc<OwnedFd>;
 
 impl Socket {
+    fn of(socket: impl Into<OwnedFd>) -> Self {
+        Self(Arc::new(socket.into()))
+    }
+
+    /// The same socket, without a new descriptor.
+    pub(crate) fn share(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+
+    /// Whether a copy by [`Socket::share`] exists.
+    pub(crate) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
     /// Connects to a UNIX socket whose other end belongs to this user.
     pub(crate) fn unix(address: &UnixAddress) -> io::Result<Self> {
-        let socket = Self(UnixStream::connect_addr(address)?.into());
+        let socket = Self::of(UnixStream::connect_addr(address)?);
         let peer = getsockopt(&socket.0, PeerCredentials)?.uid();
         if peer != rustix::process::geteuid().as_raw() {
             return Err(io::Error::new(
@@ -44,16 +59,19 @@ impl Socket {
         Ok(socket)
     }
 
-    /// Makes a pair of sockets, passes one to the peer along with `byte`, and returns the other.
-    pub(crate) fn pass_new_socket(&self, byte: u8) -> io::Result<Self> {
-        let (ours, theirs) = UnixStream::pair()?;
-        let passed = [theirs.as_fd()];
+    pub(crate) fn pair() -> io::Result<(Self, Self)> {
+        UnixStream::pair().map(|(one, other)| (Self::of(one), Self::of(other)))
+    }
+
+    /// Passes a socket to the peer, along with `byte`.
+    pub(crate) fn pass(&self, passed: &Self, byte: u8) -> io::Result<()> {
+        let passed = [passed.as_fd()];
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         control.push(SendAncillaryMessage::ScmRights(&passed));
         let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
         sendmsg(&self.0, &[IoSlice::new(&[byte])], &mut control, flags)?;
-        Ok(Self(ours.into()))
+        Ok(())
     }
 
     pub(super) fn tuned(stream: TcpStream) -> io::Result<Self> {
@@ -64,7 +82,7 @@ impl Socket {
         sockopt::set_tcp_keepintvl(&socket, KEEPALIVE_INTERVAL)?;
         sockopt::set_tcp_keepcnt(&socket, KEEPALIVE_PROBES)?;
         sockopt::set_tcp_user_timeout(&socket, UNACKNOWLEDGED_MS_MAX)?;
-        Ok(Self(socket))
+        Ok(Self::of(socket))
     }
 
     pub(super) fn read_now(&self, buffer: &mut [u8]) -> io::Result<usize> {
