@@ -34,6 +34,7 @@ mod cluster_tamper;
 mod cluster_witness;
 mod code_signing;
 mod console;
+mod constant_time;
 mod containers;
 mod control;
 mod crash;

@@ -70,6 +70,7 @@ pub(super) const SYSTEM: &[Package] = &[
     ("qemu-system-x86", "Debian's kernels in a virtual machine"),
     ("busybox-static", "its first programs"),
     ("e2fsprogs", "its disks"),
+    ("valgrind", "branches and addresses that depend on secrets"),
 ];
 
 /// Extra packages for `--system --full`.

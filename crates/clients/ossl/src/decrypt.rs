@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use cryptoki_sys::*;
 use strongroom_client::Call as _;
+use strongroom_crypto::constant_time::{PREMASTER_BYTES, tls_premaster};
 use strongroom_crypto::mechanism;
-use strongroom_crypto::{Hash, Params, random};
+use strongroom_crypto::{Hash, Params};
 use strongroom_wire::message::{Decrypt, Mechanism, OaepParameter, Parameter};
-use subtle::{Choice, ConditionallySelectable as _, ConstantTimeEq as _};
 
 use crate::abi::param::{InputParams, ParamValue};
 use crate::choices::{named, to_param};
@@ -37,9 +37,6 @@ const PADDINGS: [(Padding, i64, &CStr); 4] = [
     (Padding::Oaep, 4, c"oaep"),
     (Padding::Tls, 7, c"tls"),
 ];
-
-/// A premaster secret of TLS, in bytes (RFC 5246, 7.4.7.1).
-const PREMASTER_BYTES: usize = 48;
 
 /// A decryption or encryption.
 #[derive(Clone)]
@@ -151,25 +148,9 @@ impl Cipher {
         let mechanism = Some(Mechanism { kind: self.kind(), parameter });
         let mut plaintext = Hsm.decrypt(Decrypt { handle, mechanism, data: data.to_vec() })?;
         if self.padding == Padding::Tls {
-            return self.premaster(&plaintext);
+            return Ok(tls_premaster(&plaintext, self.versions)?.into_plain());
         }
         Ok(std::mem::take(&mut *plaintext))
-    }
-
-    /// The premaster secret, or a random one if the message is malformed (RFC 5246, 7.4.7.1). It never branches on
-    /// which.
-    fn premaster(&self, message: &[u8]) -> Result<Vec<u8>> {
-        let mut secret = vec![0; PREMASTER_BYTES];
-        random(&mut secret)?;
-        let byte = |at: usize| message.get(at).copied().unwrap_or_default();
-        let version = [byte(0), byte(1)];
-        let is = |wanted: u16| wanted.to_be_bytes().ct_eq(&version) & !wanted.ct_eq(&0);
-        let good: Choice =
-            message.len().ct_eq(&PREMASTER_BYTES) & (is(self.versions[0]) | is(self.versions[1]));
-        for (at, made_up) in secret.iter_mut().enumerate() {
-            made_up.conditional_assign(&byte(at), good);
-        }
-        Ok(secret)
     }
 
     /// The ciphertext for the key's owner.
@@ -182,22 +163,5 @@ impl Cipher {
             _ => Params::None,
         };
         Ok(strongroom_crypto::encrypt(self.key()?.public(), row, &params, data)?)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_message_that_is_no_premaster_secret_becomes_a_random_one() {
-        let cipher = Cipher { versions: [0x0303, 0], ..Cipher::new() };
-        let good = [&[3, 3][..], &[7; 46]].concat();
-        assert_eq!(cipher.premaster(&good), Ok(good.clone()));
-        for wrong in [&good[..47], &[0; 48], &[&good[..], &[7]].concat(), &[]] {
-            let made_up = cipher.premaster(wrong).unwrap();
-            assert_eq!(made_up.len(), PREMASTER_BYTES);
-            assert_ne!(made_up, cipher.premaster(wrong).unwrap());
-        }
     }
 }

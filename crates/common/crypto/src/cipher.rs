@@ -5,6 +5,7 @@ use cryptoki_sys as ck;
 use crate::backend::aead::{Aead, Ccm};
 use crate::backend::cipher::{BLOCK, CipherMode, Direction, chacha20, run};
 use crate::backend::pkey::Oaep;
+use crate::constant_time::unpadded_length;
 use crate::sign::filled_up;
 use crate::{Error, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey, pkcs1, random};
 
@@ -157,8 +158,14 @@ pub(crate) fn decrypt_any(
                 return Err(Error::EncryptedDataLength);
             }
             let key = key.of_type(mechanism.key_type.ok_or(Error::MechanismInvalid)?)?;
-            run(mode.mode, Direction::Decrypt, key, mode.iv, data, mode.padding)
-                .map_err(|_| Error::EncryptedDataInvalid)
+            // aws-lc's own check of the padding stops at the first wrong byte.
+            let mut plain = run(mode.mode, Direction::Decrypt, key, mode.iv, data, false)
+                .map_err(|_| Error::EncryptedDataInvalid)?;
+            if mode.padding {
+                let length = unpadded_length(plain.as_bytes(), mode.mode.block() as u8);
+                plain.truncate(length.ok_or(Error::EncryptedDataInvalid)?);
+            }
+            Ok(plain)
         }
         (MechanismKind::RsaPkcs, Key::RsaPrivate(key)) => {
             params.expect_none()?;

@@ -21,6 +21,7 @@ mod agreement;
 mod backend;
 pub mod bip32;
 mod cipher;
+pub mod constant_time;
 mod curve;
 mod custom_curves;
 mod derive;

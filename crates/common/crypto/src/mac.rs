@@ -5,7 +5,6 @@
 //! the open would let its holder extend the MAC.
 
 use cryptoki_sys as ck;
-use subtle::ConstantTimeEq;
 
 use crate::backend::aead::Aead;
 use crate::backend::{cipher, digest};
@@ -13,8 +12,8 @@ use crate::cipher::GcmParams;
 use crate::hash::LONGEST;
 use crate::symmetric::{self, AeadKey, NONCE_BYTES};
 use crate::{
-    Error, Hash, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey, multipart_mac,
-    random, self_test,
+    Error, Hash, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey, constant_time,
+    multipart_mac, random, self_test,
 };
 
 /// The shortest MAC, in bytes: "at least 32 bits" (SP 800-224, 4.2; SP 800-38B, appendix A, advises 64).
@@ -215,7 +214,7 @@ pub fn mac_check(
     if tag.len() != signature.len() {
         return Err(Error::SignatureLength);
     }
-    if tag.ct_eq(signature).into() { Ok(()) } else { Err(Error::SignatureInvalid) }
+    if constant_time::equal(&tag, signature) { Ok(()) } else { Err(Error::SignatureInvalid) }
 }
 
 /// As [`crate::sign`], of a MAC that [`mac_update`] began.

@@ -14,6 +14,7 @@ use subtle::{
 
 use crate::backend::digest;
 use crate::backend::rsa::{RsaComponent, RsaKey};
+use crate::constant_time::declassified;
 use crate::hash::LONGEST;
 use crate::{Error, Hash, SecretBytes};
 
@@ -75,11 +76,14 @@ fn take_off(
     }
     let good = bytes[0].ct_eq(&0) & bytes[1].ct_eq(&2) & found & zero.ct_gt(&(FIRST_ZERO - 1));
 
-    let start = u32::conditional_select(&(length - made_up_length), &(zero + 1), good);
+    // Neither can wrap, but a check for overflow would be a branch.
+    let starts = [length.wrapping_sub(made_up_length), zero.wrapping_add(1)];
+    let start = u32::conditional_select(&starts[0], &starts[1], good);
     for (byte, other) in bytes.iter_mut().zip(made_up.as_bytes()) {
         byte.conditional_assign(other, !good);
     }
-    SecretBytes::copied(&padded.as_bytes()[start as usize..])
+    // The caller gets the length, and can't tell a made-up one from a true one.
+    SecretBytes::copied(&padded.as_bytes()[declassified(start as usize)..])
 }
 
 /// `length` bytes from a seed: HMAC-SHA256 over a counter, a label and the length in bits.

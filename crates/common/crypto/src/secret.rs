@@ -1,8 +1,6 @@
 //! Bytes that are secret: wiped when dropped, never printed, never copied by accident.
 
-use subtle::ConstantTimeEq;
-
-use crate::backend;
+use crate::{backend, constant_time};
 
 /// Secret bytes, wiped when dropped. Deliberately without Debug, Display, Clone and PartialEq:
 /// use [`SecretBytes::ct_eq`] to compare.
@@ -49,7 +47,7 @@ impl SecretBytes {
 
     /// Whether both hold the same bytes, in a time that depends only on the lengths.
     pub fn ct_eq(&self, other: &[u8]) -> bool {
-        self.0.as_slice().ct_eq(other).into()
+        constant_time::equal(&self.0, other)
     }
 
     /// Takes the bytes out of protection without copying: for a result that its owner asked for

@@ -1,11 +1,10 @@
 //! Signing and verifying: RSA, DSA, ECDSA, Schnorr and MACs.
 
 use cryptoki_sys as ck;
-use subtle::ConstantTimeEq;
 
 use crate::hash::{Digest, LONGEST};
 use crate::mac::mac;
-use crate::{Error, Hash, Key, Mechanism, MechanismKind, Params, schemes, schnorr};
+use crate::{Error, Hash, Key, Mechanism, MechanismKind, Params, constant_time, schemes, schnorr};
 
 /// Signs `data` with a private or secret key.
 ///
@@ -171,7 +170,11 @@ pub fn verify(
             unhashed(prehashed)?;
             let tag = mac(key, mechanism, params, &[], data)?;
             expect_length(signature, tag.len())?;
-            if tag.ct_eq(signature).into() { Ok(()) } else { Err(Error::SignatureInvalid) }
+            if constant_time::equal(&tag, signature) {
+                Ok(())
+            } else {
+                Err(Error::SignatureInvalid)
+            }
         }
         (operation, _) if is_signature(operation) => Err(Error::KeyType),
         _ => Err(Error::MechanismInvalid),

@@ -5,7 +5,7 @@
 use crate::backend::aead::Aead;
 use crate::backend::digest;
 use crate::hash::LONGEST;
-use crate::{Error, Hash, SecretBytes};
+use crate::{Error, Hash, SecretBytes, constant_time};
 
 /// Length of a nonce in bytes.
 pub const NONCE_BYTES: usize = 12;
@@ -67,8 +67,7 @@ pub fn hmac_sha256(key: &[u8], data: &[u8]) -> [u8; 32] {
 
 /// Whether `tag` is the HMAC-SHA256 of `data`, in constant time.
 pub fn verify_hmac(key: &[u8], data: &[u8], tag: &[u8]) -> bool {
-    use subtle::ConstantTimeEq;
-    hmac_sha256(key, data).as_slice().ct_eq(tag).into()
+    constant_time::equal(&hmac_sha256(key, data), tag)
 }
 
 #[cfg(test)]

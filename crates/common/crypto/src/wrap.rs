@@ -6,6 +6,7 @@ use cryptoki_sys as ck;
 
 use crate::backend::{key_wrap, pkey::Oaep};
 use crate::cipher::{CcmTagLengths, decrypt_any, encrypt_any};
+use crate::constant_time::unpadded_length;
 use crate::{Error, Key, Mechanism, MechanismKind, Params, SecretBytes, random};
 
 /// RFC 3394's block, in bytes.
@@ -91,18 +92,10 @@ pub fn unwrap(
             key_wrap::unwrap_padded(key, wrapped).map_err(|_| Error::WrappedKeyInvalid)
         }
         Padding::Pkcs5 => {
-            // This data was authenticated, so its padding has nothing to hide.
             let mut material =
                 key_wrap::unwrap(key, wrapped).map_err(|_| Error::WrappedKeyInvalid)?;
-            let padding = usize::from(*material.as_bytes().last().unwrap_or(&0));
-            if !(1..=BLOCK).contains(&padding) {
-                return Err(Error::WrappedKeyInvalid);
-            }
-            let length = material.len() - padding;
-            if material.as_bytes()[length..].iter().any(|byte| usize::from(*byte) != padding) {
-                return Err(Error::WrappedKeyInvalid);
-            }
-            material.truncate(length);
+            let length = unpadded_length(material.as_bytes(), BLOCK as u8);
+            material.truncate(length.ok_or(Error::WrappedKeyInvalid)?);
             Ok(material)
         }
     }

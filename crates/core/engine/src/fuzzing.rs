@@ -1,5 +1,5 @@
 //! Entry points for the fuzz targets: decoders that in service see only bytes that were authenticated. An HSM that
-//! restores a backup, or whose disk lies, must not fall over them either.
+//! restores a backup, or whose disk lies, must not fall over them either. The check under Valgrind uses some too.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use strongroom_vault::{
 };
 use strongroom_wire::message;
 
-use crate::auth::password::ParsedVerifier;
+use crate::auth::password::{ParsedVerifier, PasswordHasher};
 use crate::auth::ticket::{LoginClaim, TicketIssuer};
 use crate::masking::content::ObjectContent;
 use crate::masking::mask::{self, MaskedPayload, ObjectMasker};
@@ -127,6 +127,15 @@ pub fn octet_string(content: &[u8]) -> Vec<u8> {
 #[must_use]
 pub fn verifier_cost(verifier: &[u8]) -> Option<u64> {
     ParsedVerifier::parse(&PasswordVerifier(verifier.to_vec())).ok().map(|stored| stored.cost())
+}
+
+/// Whether `given` is accepted after `password` was set, at the lowest cost.
+#[must_use]
+pub fn check_password(password: &[u8], given: &[u8], fips_mode: bool) -> Option<bool> {
+    let cost = crate::PasswordCost { memory_kib: 8, passes: 1, iterations: 1 };
+    let hasher = PasswordHasher::new(cost, fips_mode, Default::default());
+    let permit = hasher.permit().ok()?;
+    permit.matches(given, &permit.verifier(password).ok()?).ok()
 }
 
 /// The keys in an issuer's file.

@@ -1,4 +1,4 @@
-//! Collects the pages of a list of objects, and ends a list that the server would never end.
+//! Collects the pages of a list of objects, and stops if the server never sends a last one.
 
 use std::collections::HashSet;
 use std::io;

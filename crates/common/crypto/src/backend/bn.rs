@@ -5,6 +5,7 @@ use std::ptr;
 
 use super::{BackendError, OwnedPointer, ok, sys};
 use crate::SecretBytes;
+use crate::constant_time::declassified;
 
 /// An owned number.
 pub(crate) type BigNum = OwnedPointer<sys::BIGNUM>;
@@ -44,7 +45,8 @@ pub(crate) fn scratch() -> Result<OwnedPointer<sys::BN_CTX>, BackendError> {
 pub(super) unsafe fn to_bytes(number: *const sys::BIGNUM) -> Result<SecretBytes, BackendError> {
     // SAFETY: the number is valid by this function's contract.
     let length = unsafe { sys::BN_num_bytes(number) } as usize;
-    let mut out = SecretBytes::zeroed(length);
+    // The formats of RSA keys show each number's length.
+    let mut out = SecretBytes::zeroed(declassified(length));
     // SAFETY: as above.
     unsafe { to_padded(number, out.as_mut_bytes())? };
     Ok(out)

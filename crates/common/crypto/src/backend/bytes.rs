@@ -5,6 +5,7 @@ use std::slice;
 
 use super::{BackendError, failed, ok, sys};
 use crate::SecretBytes;
+use crate::constant_time::declassified;
 
 /// The bytes that `write` allocates through its two out-pointers, copied, and C's copy wiped and
 /// freed.
@@ -20,6 +21,8 @@ pub(super) unsafe fn allocated(
     if start.is_null() {
         return Err(failed());
     }
+    // An encoding's length shows in all that holds it.
+    let length = declassified(length);
     // SAFETY: by this function's contract, `start` is an allocation of `length` bytes that is
     // ours; OPENSSL_free wipes it.
     unsafe {

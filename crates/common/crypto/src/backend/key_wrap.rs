@@ -5,6 +5,7 @@ use std::ffi::c_int;
 use super::cipher::{AesKeySchedule, Direction};
 use super::{BackendError, failed, ok, sys, written};
 use crate::SecretBytes;
+use crate::constant_time::declassified;
 
 /// RFC 3394 with its default initial value. `material` is 16 bytes or more, in whole 8-byte
 /// blocks.
@@ -81,7 +82,8 @@ pub(crate) fn unwrap_padded(key: &[u8], wrapped: &[u8]) -> Result<SecretBytes, B
             wrapped.len(),
         )
     })?;
-    out.truncate(length);
+    // The data was authentic, and a key's length is public.
+    out.truncate(declassified(length));
     Ok(out)
 }
 

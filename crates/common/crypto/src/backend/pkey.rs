@@ -9,6 +9,7 @@ use super::raw_key::RawKey;
 use super::rsa::RsaKey;
 use super::slh_dsa::SlhDsaKey;
 use super::{BackendError, OwnedPointer, digest, ok, sys};
+use crate::constant_time::declassified;
 use crate::{Hash, KeyRange, Scheme, SecretBytes};
 
 /// A key of a type that this crate knows.
@@ -193,7 +194,8 @@ impl Oaep<'_> {
                 data.len(),
             ))?;
         }
-        out.truncate(length);
+        // The padding was right, and the caller gets the message.
+        out.truncate(declassified(length));
         Ok(out)
     }
 }

@@ -98,11 +98,13 @@ pub(crate) fn verify_schnorr(
 }
 
 /// The public point of a private scalar.
+#[inline(never)] // The check under Valgrind exempts it, but not its callers.
 pub(crate) fn public_point(scalar: &[u8]) -> Result<CompressedPoint, BackendError> {
     compressed(&SecretKey::from_slice(scalar).map_err(|_| BackendError)?.public_key())
 }
 
 /// A private scalar plus `tweak`. It fails if the tweak is not below the order, or the sum is zero.
+#[inline(never)] // As `public_point`.
 pub(crate) fn add_to_scalar(scalar: &[u8], tweak: &[u8]) -> Result<SecretBytes, BackendError> {
     let scalar = Zeroizing::new(NonZeroScalar::try_from(scalar).map_err(|_| BackendError)?);
     Ok(SecretBytes::copied(&Zeroizing::new(sum(&scalar, tweak)?.to_bytes())))

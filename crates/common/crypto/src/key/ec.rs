@@ -1,6 +1,5 @@
 //! Keys on elliptic curves.
 
-use super::trim;
 use crate::backend::ec::EcKey;
 use crate::backend::secp256k1::Signer;
 use crate::{Curve, Error};
@@ -26,10 +25,7 @@ impl EcPrivate {
     }
 
     pub(super) fn import(curve: Curve, scalar: &[u8]) -> Result<Self, Error> {
-        let scalar = trim(scalar);
-        if scalar.is_empty() || scalar.len() > curve.field_bytes() {
-            return Err(Error::KeyInvalid);
-        }
+        // Leading zeros stay: skipping them would show how many there are.
         Self::checked(EcKey::from_scalar(curve, scalar).map_err(|_| Error::KeyInvalid)?)
     }
 

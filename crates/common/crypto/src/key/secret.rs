@@ -3,12 +3,11 @@
 use std::sync::OnceLock;
 
 use cryptoki_sys as ck;
-use subtle::ConstantTimeEq;
 
 use crate::backend::aead::Aead;
 use crate::backend::cipher::{self, BLOCK, CipherMode, Direction, run};
 use crate::mechanism::GENERIC_SECRET_BYTES_MAX_TOKEN;
-use crate::{Error, SecretBytes};
+use crate::{Error, SecretBytes, constant_time};
 
 /// A secret key: AES, AES-XTS, ChaCha20, triple-DES, or a generic secret.
 pub struct SecretKey {
@@ -32,7 +31,9 @@ impl SecretKey {
         }
         let parts_differ = match key_type {
             // SP 800-38E by way of IEEE 1619: equal halves make the tweak's encryption known.
-            ck::CKK_AES_XTS => !bool::from(bytes.as_bytes()[..32].ct_eq(&bytes.as_bytes()[32..])),
+            ck::CKK_AES_XTS => {
+                !constant_time::equal(&bytes.as_bytes()[..32], &bytes.as_bytes()[32..])
+            }
             // Two equal neighbours cancel out, which leaves single DES.
             ck::CKK_DES3 => {
                 let [one, two, three] = [0, 8, 16].map(|at| &bytes.as_bytes()[at..at + 8]);
@@ -118,7 +119,8 @@ pub fn fixed_length(key_type: u64) -> Option<usize> {
 
 /// Whether two DES keys are the same, their parity bits (the lowest) aside.
 fn same_des_key(one: &[u8], two: &[u8]) -> bool {
-    one.iter().zip(two).fold(0, |differs, (a, b)| differs | (a ^ b) & 0xfe) == 0
+    let differences = one.iter().zip(two).fold(0, |differs, (a, b)| differs | (a ^ b) & 0xfe);
+    constant_time::equal(&[differences], &[0])
 }
 
 /// Sets each byte's lowest bit so that it has an odd number of ones, as DES keys have them

@@ -10,10 +10,10 @@ use std::time::Duration;
 use argon2::password_hash::{Ident, Output, ParamsString, PasswordHash, Salt, SaltString};
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use cryptoki_sys::*;
+use strongroom_crypto::constant_time;
 use strongroom_crypto::{Hash, pbkdf2};
 use strongroom_vault::{PasswordVerifier, Personality, User};
 use strongroom_wire::limits;
-use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::error::{Error, bail};
@@ -297,7 +297,7 @@ impl ParsedVerifier {
     }
 
     fn has_hash(&self, hash: &[u8; HASH_BYTES]) -> bool {
-        hash[..].ct_eq(self.hash.as_bytes()).into()
+        constant_time::equal(hash, self.hash.as_bytes())
     }
 
     /// A check's cost: KiB of memory times passes over them, or iterations.

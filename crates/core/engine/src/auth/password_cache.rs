@@ -6,11 +6,11 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, OnceLock};
 
+use strongroom_crypto::constant_time;
 use strongroom_crypto::memory::LockedBytes;
 use strongroom_crypto::symmetric::hmac_sha256;
 use strongroom_vault::{PasswordVerifier, State, User, UserId};
 use strongroom_wire::limits::LOGIN_FAILURES_MAX;
-use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::auth::password::PasswordMatch;
@@ -43,7 +43,8 @@ impl PasswordCache {
         let verified = users.get(&user.id)?;
         let is = |which, kept: &Option<PasswordMac>| {
             let macs = kept.as_ref().zip(self.mac(user, which, password));
-            macs.is_some_and(|(kept, given)| kept.ct_eq(&*given).into()).then_some(which)
+            macs.is_some_and(|(kept, given)| constant_time::equal(&**kept, &*given))
+                .then_some(which)
         };
         is(PasswordMatch::Current, &verified.current)
             .or_else(|| is(PasswordMatch::Previous, &verified.previous))

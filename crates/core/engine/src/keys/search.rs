@@ -5,12 +5,12 @@
 //! carries each object's metadata, so a program that lists ten thousand keys needs no request for each.
 
 use cryptoki_sys::{CKA_MODULUS, CKA_PUBLIC_EXPONENT};
+use strongroom_crypto::constant_time;
 use strongroom_vault::attributes::{self, Attribute, AttributeValue};
 use strongroom_vault::{Action, Handle, Object, ObjectMetadata, Personality, Principal, State};
 use strongroom_wire::limits;
 use strongroom_wire::message::{FindObjects, FoundAttributes, FoundReply, Known, Outcome};
 use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
-use subtle::ConstantTimeEq;
 
 use crate::connection::Connection;
 use crate::error::{Error, bail};
@@ -240,7 +240,7 @@ fn content_equals(
             if is_number && personality.is_generic_token() {
                 return without_leading_zeros(value) == without_leading_zeros(&attribute.value);
             }
-            value.ct_eq(&attribute.value).into()
+            constant_time::equal(value, &attribute.value)
         }
         AttributeValue::Value(_) | AttributeValue::Sensitive | AttributeValue::Invalid => true,
     })

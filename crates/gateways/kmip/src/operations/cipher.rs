@@ -2,6 +2,7 @@
 
 use cryptoki_sys::*;
 use strongroom_client::Call as _;
+use strongroom_crypto::constant_time::unpadded_length;
 use strongroom_gateway::random;
 use strongroom_wire::message::{Encrypt, GcmParameter, Mechanism, Parameter};
 
@@ -94,18 +95,9 @@ impl CipherSpec {
         }
     }
 
-    /// The answer tells whether the padding was right, so its timing has nothing more to tell.
     fn unpad(&self, data: &mut Vec<u8>) -> Result<()> {
         if self.is_padded {
-            let count = data
-                .last()
-                .copied()
-                .filter(|count| (1..=self.block_bytes).contains(&usize::from(*count)))
-                .ok_or_else(invalid_ciphertext)?;
-            let length = data
-                .len()
-                .checked_sub(count.into())
-                .filter(|length| data[*length..].iter().all(|byte| *byte == count));
+            let length = unpadded_length(data, self.block_bytes as u8);
             data.truncate(length.ok_or_else(invalid_ciphertext)?);
         }
         Ok(())
