@@ -20,6 +20,7 @@ mod mechanisms;
 mod module;
 mod network;
 mod objects;
+mod padding;
 mod paired;
 mod programs;
 mod raw;
@@ -122,6 +123,8 @@ fn main() -> ExitCode {
         kms::by_module(&arguments[1..])
     } else if arguments.first().is_some_and(|a| a == "--sign-beside-generation") {
         contention::sign_beside_generation()
+    } else if arguments.first().is_some_and(|a| a == "--padding") {
+        padding::child()
     } else if arguments.first().is_some_and(|a| a == "--wallet-memory") {
         wallets::memory_child(&arguments[1..])
     } else if let Some(what) = arguments.first().filter(|a| a.starts_with("--objects-")) {

@@ -14,22 +14,29 @@ pub(crate) struct PairedRatio {
 }
 
 impl PairedRatio {
-    /// The interval is the sign test's, which assumes nothing about the noise: a stall spoils one round only. It takes
-    /// 6 to 1,000 rounds.
+    /// It takes 6 rounds or more.
     pub(crate) fn of(ours: &[f64], theirs: &[f64]) -> Self {
-        let mut ratios: Vec<f64> = ours.iter().zip(theirs).map(|(a, b)| a / b).collect();
-        ratios.sort_by(f64::total_cmp);
-        let rounds = ratios.len();
-        // The binomial chance that exactly, and at most, `below` ratios are below the true median.
-        let mut exactly = 0.5_f64.powf(rounds as f64);
-        let (mut below, mut at_most) = (0, exactly);
-        while at_most <= TAIL {
-            exactly *= (rounds - below) as f64 / (below + 1) as f64;
-            at_most += exactly;
-            below += 1;
-        }
-        Self { median: median(&ratios), low: ratios[below - 1], high: ratios[rounds - below] }
+        let ratios: Vec<f64> = ours.iter().zip(theirs).map(|(a, b)| a / b).collect();
+        let (low, high) = median_interval(&ratios, TAIL);
+        Self { median: median(&ratios), low, high }
     }
+}
+
+/// The sign test's interval, which assumes nothing about the noise: a stall spoils one value only. The true median lies
+/// beyond each end with a chance of at most `tail`.
+pub(crate) fn median_interval(values: &[f64], tail: f64) -> (f64, f64) {
+    let mut sorted = values.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    let count = sorted.len();
+    // The binomial chance that exactly, and at most, `below` values are below the true median.
+    let mut log_exactly = count as f64 * 0.5_f64.ln();
+    let (mut below, mut at_most) = (0, log_exactly.exp());
+    while at_most <= tail {
+        log_exactly += ((count - below) as f64 / (below + 1) as f64).ln();
+        at_most += log_exactly.exp();
+        below += 1;
+    }
+    (sorted[below - 1], sorted[count - below])
 }
 
 #[cfg(test)]
@@ -38,9 +45,13 @@ mod tests {
 
     #[test]
     fn interval_has_the_ranks_of_the_sign_test() {
-        for (rounds, low, high) in
-            [(6, 1.0, 6.0), (11, 2.0, 10.0), (21, 6.0, 16.0), (41, 14.0, 28.0)]
-        {
+        for (rounds, low, high) in [
+            (6, 1.0, 6.0),
+            (11, 2.0, 10.0),
+            (21, 6.0, 16.0),
+            (41, 14.0, 28.0),
+            (10_001, 4_902.0, 5_100.0),
+        ] {
             let ours: Vec<f64> = (1..=rounds).rev().map(|rank| f64::from(2 * rank)).collect();
             let ratio = PairedRatio::of(&ours, &vec![2.0; ours.len()]);
             assert_eq!(ratio, PairedRatio { median: f64::from(rounds / 2 + 1), low, high });

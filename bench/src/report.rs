@@ -115,9 +115,10 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
         if wanted("network") { json!(crate::network::run(&release())?) } else { Value::Null };
     let token_directory =
         if wanted("token-directory") { crate::token_directory::run()? } else { Value::Null };
+    let padding = if wanted("padding") { crate::padding::run()? } else { Value::Null };
     let path = release().join("bench.json");
     let all = json!({
-        "backups": backups,
+        "backups": backups, "padding": padding,
         "machine": machine(), "rounds": rounds, "start_seconds": starts, "cluster": cluster,
         "kms": kms, "kmip": kmip,
         "objects": objects, "mechanisms": mechanisms, "audit": audit, "jce": jce,
