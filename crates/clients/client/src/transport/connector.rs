@@ -11,8 +11,8 @@ use crate::client::ClientState;
 /// Shared by the clients of a directory's tokens.
 pub(super) struct Connector {
     socket: Socket,
-    /// It stays open when its connection is dropped, so that a program that can't make sockets always has one.
-    reserve: Socket,
+    /// They stay open when their connections are dropped, because a program that can't make sockets can't replace them.
+    reserves: Vec<Socket>,
     clients: Vec<Weak<ClientState>>,
 }
 
@@ -28,7 +28,7 @@ impl Connector {
     /// Makes a new connection to the process a connector. `reserve` is an idle connection's socket.
     pub(super) fn new(mut socket: Socket, reserve: Socket) -> io::Result<Self> {
         socket.write_all(&[CONNECTOR_BYTE])?;
-        Ok(Self { socket, reserve, clients: Vec::new() })
+        Ok(Self { socket, reserves: vec![reserve], clients: Vec::new() })
     }
 
     /// From now on, other tokens may take this client's idle connections.
@@ -37,14 +37,14 @@ impl Connector {
     }
 
     /// A socket that is ready for Hello. If the program can't have a new one, it is that of another token's connection.
-    pub(super) fn connect(&self) -> Result<Socket, ConnectorError> {
+    pub(super) fn connect(&mut self) -> Result<Socket, ConnectorError> {
         // The process never writes to the connector.
-        if self.socket.is_readable() {
+        if !self.socket.is_quiet() {
             return Err(ConnectorError::Closed);
         }
-        // The reserve comes first, because a seccomp filter may kill a program that asks for a socket.
-        if !self.reserve.is_shared() && !self.reserve.is_readable() {
-            return Ok(self.reserve.share());
+        // A reserve comes first, because a seccomp filter may kill a program that asks for a socket.
+        if let Some(free) = self.reserves.iter().find(|it| !it.is_shared() && it.is_quiet()) {
+            return Ok(free.share());
         }
         if let Ok((ours, theirs)) = Socket::pair() {
             let passed = self.socket.pass(&theirs, CONNECTOR_BYTE);
@@ -52,6 +52,10 @@ impl Connector {
         }
         let mut clients = self.clients.iter().filter_map(Weak::upgrade);
         let idle = clients.find_map(|client| client.pool.take_idle());
-        idle.map(|connection| connection.socket().share()).ok_or(ConnectorError::Busy)
+        let socket = idle.ok_or(ConnectorError::Busy)?.socket().share();
+        if !socket.is_shared() {
+            self.reserves.push(socket.share());
+        }
+        Ok(socket)
     }
 }

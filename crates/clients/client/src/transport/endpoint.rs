@@ -117,7 +117,10 @@ impl Endpoint {
     ) -> Result<(Connection, HelloReply), RequestFailure> {
         match (self, address) {
             (Self::Local(local), _) => {
-                Connection::unix(target, local.connect()?, greeting, local.token(), deadlines.1)
+                // The wait for a socket, or for the HSM's start, must not use up the greeting's time.
+                let timeout = deadlines.1.saturating_duration_since(Instant::now());
+                let socket = local.connect()?;
+                Connection::unix(target, socket, greeting, local.token(), Instant::now() + timeout)
             }
             (Self::Cluster(tls), Some(address)) => {
                 Connection::tls(target, address, tls, greeting, deadlines).map_err(|failure| {

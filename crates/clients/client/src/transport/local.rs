@@ -232,7 +232,7 @@ impl LocalHsm {
         let Some(token) = &self.token else { return Ok(None) };
         let deadline = Instant::now() + BUSY_TIMEOUT;
         while Instant::now() < deadline {
-            let connected = lock(&token.connector).as_ref().map(Connector::connect);
+            let connected = lock(&token.connector).as_mut().map(Connector::connect);
             match connected {
                 Some(Ok(socket)) => return Ok(Some(socket)),
                 Some(Err(ConnectorError::Busy)) => thread::sleep(Duration::from_millis(1)),

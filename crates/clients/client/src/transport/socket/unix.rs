@@ -46,6 +46,12 @@ impl Socket {
         Arc::strong_count(&self.0) > 1
     }
 
+    /// Whether it is open, and has nothing to read. Unlike `poll`, this works under an `RLIMIT_NOFILE` of 0.
+    pub(crate) fn is_quiet(&self) -> bool {
+        let peeked = self.receive(&mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT);
+        peeked.is_err_and(|error| error.kind() == ErrorKind::TimedOut)
+    }
+
     /// Connects to a UNIX socket whose other end belongs to this user.
     pub(crate) fn unix(address: &UnixAddress) -> io::Result<Self> {
         let socket = Self::of(UnixStream::connect_addr(address)?);
