@@ -12,6 +12,7 @@ use sha3::{Digest, Sha3_224, Sha3_256, Sha3_384, Sha3_512};
 
 use crate::backend::aead::Aead;
 use crate::backend::cipher::{BLOCK, encrypt_block};
+use crate::constant_time::declassified;
 use crate::{Error, Hash, SecretBytes};
 
 /// HMAC (FIPS 198-1) of a SHA-3 hash, as [`crate::backend::digest::hmac_part`] is of the others.
@@ -80,7 +81,8 @@ impl Gmac {
         let Some(state) = state else { return Ok(Self { hash: [0; BLOCK], bytes: 0 }) };
         let (hash, bytes) = state.split_first_chunk().ok_or(Error::DataInvalid)?;
         let bytes = bytes.try_into().map_err(|_| Error::DataInvalid)?;
-        Ok(Self { hash: *hash, bytes: u64::from_le_bytes(bytes) })
+        // The data's length is public.
+        Ok(Self { hash: *hash, bytes: declassified(u64::from_le_bytes(bytes) as usize) as u64 })
     }
 
     /// Takes data in, of a block at least; only the last part may end within one.

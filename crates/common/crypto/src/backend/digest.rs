@@ -5,6 +5,7 @@ use std::ptr;
 
 use super::{BackendError, OwnedPointer, ok, sys};
 use crate::SecretBytes;
+use crate::constant_time::declassified;
 use crate::hash::{Hash, LONGEST};
 
 /// aws-lc's description of a hash: a static, valid for ever.
@@ -213,7 +214,8 @@ fn block_bytes(width: usize) -> usize {
 unsafe fn restore(hash: Hash, context: *mut c_void, state: &[u8]) -> Result<(), BackendError> {
     let (words, width) = chaining_words(hash).ok_or(BackendError)?;
     let (count, rest) = state.split_first_chunk::<8>().ok_or(BackendError)?;
-    let count = u64::from_le_bytes(*count);
+    // The data's length is public.
+    let count = declassified(u64::from_le_bytes(*count) as usize) as u64;
     let bits = count.checked_mul(8).ok_or(BackendError)?;
     let (chaining, begun) = rest.split_at_checked(words * width).ok_or(BackendError)?;
     if begun.len() as u64 != count % block_bytes(width) as u64 {
