@@ -5,6 +5,7 @@ mod members;
 mod support;
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use strongroom_cluster::MemberRole;
 use strongroom_vault::{ClientId, Entry, MajorityContact, NodeId, ReplicationError, Replicator};
@@ -137,8 +138,10 @@ fn deposed_leader_does_not_send_its_successors_entries() {
     cluster.create(2, owner, "kept");
     net.heal();
     cluster.same_everywhere();
+    // The heartbeat must time out: a reply with the new term would end the task.
+    net.cut(1, 3);
     *net.blocked.lock().unwrap() = None;
-    (0..20).for_each(|round| _ = cluster.create(1, owner, &format!("later {round}")));
+    std::thread::sleep(Duration::from_secs(2));
     assert_eq!(net.entries_under_old_votes.load(Ordering::Relaxed), 0);
 }
 
