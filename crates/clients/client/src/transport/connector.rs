@@ -9,14 +9,14 @@ use super::socket::Socket;
 use crate::client::ClientState;
 
 /// Shared by the clients of a directory's tokens.
-pub(super) struct Connector {
+pub(super) struct DirectoryConnector {
     socket: Socket,
     /// They stay open when their connections are dropped, because a program that can't make sockets can't replace them.
     reserves: Vec<Socket>,
     clients: Vec<Weak<ClientState>>,
 }
 
-/// Why [`Connector::connect`] has no socket.
+/// Why [`DirectoryConnector::connect`] has no socket.
 pub(super) enum ConnectorError {
     /// The program can't make one, and its threads use all that it has.
     Busy,
@@ -24,7 +24,7 @@ pub(super) enum ConnectorError {
     Closed,
 }
 
-impl Connector {
+impl DirectoryConnector {
     /// Makes a new connection to the process a connector. `reserve` is an idle connection's socket.
     pub(super) fn new(mut socket: Socket, reserve: Socket) -> io::Result<Self> {
         socket.write_all(&[CONNECTOR_BYTE])?;

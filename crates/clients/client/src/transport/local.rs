@@ -32,7 +32,7 @@ use strongroom_wire::message::Personality;
 
 use super::{
     connection::{RequestFailure, unsent},
-    connector::{Connector, ConnectorError},
+    connector::{ConnectorError, DirectoryConnector},
     socket::Socket,
 };
 use crate::{
@@ -83,7 +83,7 @@ struct DirectoryToken {
     socket_name: String,
     umask: u32,
     /// Opens connections to the process even after the program has changed its user. Shared with the token's siblings.
-    connector: Arc<Mutex<Option<Connector>>>,
+    connector: Arc<Mutex<Option<DirectoryConnector>>>,
 }
 
 impl LocalHsm {
@@ -134,7 +134,7 @@ impl LocalHsm {
             let reserve = client.pool.take_idle()?.socket().share();
             // The client gets a new connection.
             client.with_retries(Duration::ZERO, false, |_| Ok(())).ok()?;
-            let mut connector = Connector::new(self.connect().ok()?, reserve).ok()?;
+            let mut connector = DirectoryConnector::new(self.connect().ok()?, reserve).ok()?;
             connector.add_client(client);
             *lock(&self.token.as_ref()?.connector) = Some(connector);
             Some(())
@@ -142,7 +142,7 @@ impl LocalHsm {
         open().is_some()
     }
 
-    /// See [`Connector::add_client`].
+    /// See [`DirectoryConnector::add_client`].
     pub(crate) fn share_connections(&self, client: &Arc<ClientState>) {
         if let Some(token) = &self.token
             && let Some(connector) = &mut *lock(&token.connector)
@@ -232,7 +232,7 @@ impl LocalHsm {
         let Some(token) = &self.token else { return Ok(None) };
         let deadline = Instant::now() + BUSY_TIMEOUT;
         while Instant::now() < deadline {
-            let connected = lock(&token.connector).as_mut().map(Connector::connect);
+            let connected = lock(&token.connector).as_mut().map(DirectoryConnector::connect);
             match connected {
                 Some(Ok(socket)) => return Ok(Some(socket)),
                 Some(Err(ConnectorError::Busy)) => thread::sleep(Duration::from_millis(1)),

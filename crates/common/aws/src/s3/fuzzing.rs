@@ -1,12 +1,12 @@
 //! Entry points for the fuzz targets: what a bucket's server can send.
 
-use super::listing::Listing;
+use super::listing::ObjectListing;
 use super::request::{S3Request, S3Response};
 
 /// The objects of a list whose server sends this page for ever. `None` if the client gives up.
 #[must_use]
 pub fn list(page: &str, directory: &str, after: &str) -> Option<Vec<(String, u64)>> {
-    let mut listing = Listing::new(directory, after);
+    let mut listing = ObjectListing::new(directory, after);
     while listing.add_page(page).ok()?.is_some() {}
     Some(listing.objects)
 }

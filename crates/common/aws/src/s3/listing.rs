@@ -14,7 +14,7 @@ const PAGES_MAX: usize = 100_000;
 const LIST_BYTES_MAX: usize = 1 << 30;
 
 /// The pages so far.
-pub(super) struct Listing<'a> {
+pub(super) struct ObjectListing<'a> {
     directory: &'a str,
     after: &'a str,
     /// Relative names and sizes.
@@ -24,7 +24,7 @@ pub(super) struct Listing<'a> {
     token_hashes: HashSet<String>,
 }
 
-impl<'a> Listing<'a> {
+impl<'a> ObjectListing<'a> {
     /// Keeps the objects under the prefix `directory` whose relative names sort after `after`.
     pub(super) fn new(directory: &'a str, after: &'a str) -> Self {
         Self { directory, after, objects: Vec::new(), size_bytes: 0, token_hashes: HashSet::new() }
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn repeated_token_ends_the_list() {
-        let mut listing = Listing::new("new/", "");
+        let mut listing = ObjectListing::new("new/", "");
         assert_eq!(listing.add_page(&page(1)).unwrap().unwrap(), "1");
         assert_eq!(listing.add_page(&page(2)).unwrap().unwrap(), "2");
         let error = listing.add_page(&page(1)).unwrap_err().to_string();
@@ -81,11 +81,12 @@ mod tests {
 
     #[test]
     fn endless_list_ends_at_a_limit() {
-        let mut listing = Listing::new("new/", "");
+        let mut listing = ObjectListing::new("new/", "");
         let error = (0..PAGES_MAX).find_map(|token| listing.add_page(&page(token)).err());
         assert!(error.unwrap().to_string().contains("more than 100000 pages"));
 
-        let mut listing = Listing { size_bytes: LIST_BYTES_MAX, ..Listing::new("new/", "") };
+        let mut listing =
+            ObjectListing { size_bytes: LIST_BYTES_MAX, ..ObjectListing::new("new/", "") };
         let object = "<Contents><Key>new/a</Key><Size>7</Size></Contents>";
         let error = listing.add_page(&format!("{object}{}", page(1))).unwrap_err();
         assert!(error.to_string().contains("larger than 1024 MiB"), "{error}");

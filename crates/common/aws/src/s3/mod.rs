@@ -28,7 +28,7 @@ use crate::sigv4::SecretAccessKey;
 use crate::{Environment, xml};
 use address::BucketAddress;
 pub use environment::{ENV_CALLER, environment};
-use listing::Listing;
+use listing::ObjectListing;
 use request::{S3Client, S3Request, error_field};
 
 /// A larger file is uploaded and downloaded in parts of this size: S3 wants 5 MiB at least.
@@ -322,7 +322,7 @@ impl Bucket {
         // The empty name is the prefix itself.
         let directory =
             self.key(&format!("{directory}{}", if directory.is_empty() { "" } else { "/" }));
-        let mut listing = Listing::new(&directory, after);
+        let mut listing = ObjectListing::new(&directory, after);
         let (mut next, start) = (None::<String>, format!("{directory}{after}"));
         loop {
             let mut query = vec![("delimiter", "/"), ("list-type", "2"), ("prefix", &*directory)];
