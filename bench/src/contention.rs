@@ -1,7 +1,6 @@
 //! What a program feels of others: many that start at once, RSA key generation beside its signatures; and a search of the
 //! audit log.
 
-use std::path::Path;
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -98,9 +97,7 @@ fn signatures_beside_generation(region: &Region) -> Result<Value, String> {
 
 /// In a process of its own, which has the region's environment.
 pub(crate) fn sign_beside_generation() -> Result<(), String> {
-    let variable = |name| std::env::var(name).map_err(|e| format!("{name}: {e}"));
-    let user =
-        LoggedIn::open(Path::new(&variable("STRONGROOM_PKCS11")?), &variable("CLOUDHSM_PIN")?)?;
+    let user = LoggedIn::from_environment()?;
     let key = user.key(Work::P256)?;
     let sign = || {
         let latencies = measure(1, SIGNING_TIME, || user.step(Work::P256, key))?;

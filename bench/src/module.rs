@@ -22,6 +22,12 @@ impl LoggedIn {
         Ok(Self { module, session })
     }
 
+    /// The module and the user of a region, in a process that has its variables.
+    pub(crate) fn from_environment() -> Result<Self, String> {
+        let variable = |name| std::env::var(name).map_err(|e| format!("{name}: {e}"));
+        Self::open(Path::new(&variable("STRONGROOM_PKCS11")?), &variable("CLOUDHSM_PIN")?)
+    }
+
     /// Makes the key that the work needs, as a session object.
     pub(crate) fn key(&self, work: Work) -> Result<CK_OBJECT_HANDLE, String> {
         match work {

@@ -3,7 +3,6 @@
 //! Each round decrypts one new ciphertext of each class, in random order. The sign test compares each class with the
 //! valid one of the same round.
 
-use std::path::Path;
 use std::time::Instant;
 
 use cryptoki_sys::*;
@@ -53,9 +52,7 @@ pub(crate) fn run() -> Result<Value, String> {
 
 /// In a process of its own, which has the region's environment. Prints each class's times in nanoseconds.
 pub(crate) fn child() -> Result<(), String> {
-    let variable = |name| std::env::var(name).map_err(|e| format!("{name}: {e}"));
-    let user =
-        LoggedIn::open(Path::new(&variable("STRONGROOM_PKCS11")?), &variable("CLOUDHSM_PIN")?)?;
+    let user = LoggedIn::from_environment()?;
     let (module, bits) = (&user.module, 8 * MODULUS_BYTES as CK_ULONG);
     let session = module.session().map_err(text)?;
     let template = [attribute(CKA_MODULUS_BITS, &bits), bytes(CKA_PUBLIC_EXPONENT, &EXPONENT)];
