@@ -77,9 +77,9 @@ def kill_with(number):
     return action
 
 
-def execute(arguments, seconds, interruption=None, env=None):
-    """Runs `strongroom`. After `seconds` the operator presses Ctrl-C."""
-    process = subprocess.Popen([STRONGROOM, *map(str, arguments)], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+def execute(arguments, seconds, interruption=None, env=None, inside=()):
+    """Runs `strongroom`, on the laptop or `inside` a machine. After `seconds` the operator presses Ctrl-C."""
+    process = subprocess.Popen([*inside, STRONGROOM, *map(str, arguments)], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                stderr=subprocess.STDOUT, start_new_session=True, env={**os.environ, **(env or {})})
     process.was_interrupted = False
     output, due = b"", None

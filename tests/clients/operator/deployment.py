@@ -75,6 +75,8 @@ class Deployment:
     command must be the one that adds HSMs.
     """
 
+    PROCEDURES = []
+    """Functions that take the deployment, a `Terminal` and a `Random`: see `procedures.py`."""
     directory = "prod"
     pin, admin_pin = USER_PIN, ADMIN_PIN
     has_copies = False

@@ -33,18 +33,20 @@ class GatewayClients:
             self.kmip_key = client.create(enums.CryptographicAlgorithm.AES, 256)
             self.kmip_value = client.get(self.kmip_key).value
 
+    def aws_client(self, service, host, access):
+        config = botocore.config.Config(retries={"total_max_attempts": 1}, connect_timeout=TIMEOUT_SECONDS, read_timeout=TIMEOUT_SECONDS)
+        return boto3.client(service, "sr-central-1", endpoint_url=f"https://{host}:8552", verify=self.kms_ca, config=config,
+                            aws_access_key_id=access["AccessKeyId"], aws_secret_access_key=access["SecretAccessKey"],
+                            aws_session_token=access.get("SessionToken"))
+
     def kms(self, host):
         if host not in self.kms_clients:
-            config = botocore.config.Config(retries={"total_max_attempts": 1}, connect_timeout=TIMEOUT_SECONDS,
-                                            read_timeout=TIMEOUT_SECONDS)
-            self.kms_clients[host] = boto3.client(
-                "kms", "sr-central-1", endpoint_url=f"https://{host}:8552", verify=self.kms_ca, config=config,
-                aws_access_key_id=self.access["AccessKeyId"], aws_secret_access_key=self.access["SecretAccessKey"])
+            self.kms_clients[host] = self.aws_client("kms", host, self.access)
         return self.kms_clients[host]
 
-    def kmip(self, host):
+    def kmip(self, host, files="db"):
         address = socket.getaddrinfo(host, None, socket.AF_INET)[0][4][0]
-        client = ProxyKmipClient(address, 5696, "db/client.crt", "db/client.key", "db/ca.crt", config_file=os.devnull)
+        client = ProxyKmipClient(address, 5696, f"{files}/client.crt", f"{files}/client.key", f"{files}/ca.crt", config_file=os.devnull)
         client.proxy.timeout = TIMEOUT_SECONDS
         return client
 

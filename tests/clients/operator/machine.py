@@ -12,6 +12,7 @@ from processes import processes, send, shell
 
 LAPTOP = "10.0.0.254"
 RELEASED = os.environ.get("RELEASED_PROGRAM")
+RELEASED_LEVEL = 3
 
 
 def create_switch():

@@ -15,6 +15,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 RULES = "1,2,3,4,5,cures"
+PROCEDURES = 3
 # A seed reaches no other network, and all that it starts ends with it. The shell is there to reap orphans.
 NAMESPACES = ["setpriv", "--pdeathsig", "KILL",
               "unshare", "--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
@@ -26,6 +27,7 @@ def parse_options():
     parser.add_argument("--seed", type=int, nargs="+", default=[1], help="the first seed, or a list")
     parser.add_argument("--seeds", type=int, default=1, help="how many seeds, from --seed on")
     parser.add_argument("--steps", type=int, default=10)
+    parser.add_argument("--procedures", type=int, default=PROCEDURES, help="how many run after the last step; 99 runs all")
     parser.add_argument("--jobs", type=int, default=3 * os.cpu_count(), help="how many seeds run at once")
     parser.add_argument("--programs", type=Path, default=HERE.parents[2] / "target/release")
     parser.add_argument("--released", type=Path, help="the last release's programs, for some of the servers")
@@ -37,6 +39,7 @@ def repeat_command(seed):
     words = [f"cargo xtask operator --seed {seed} --steps {options.steps} --programs {options.programs}"]
     words += [f"--released {options.released}"] if options.released else []
     words += [f"--rules {options.rules}"] if options.rules != RULES else []
+    words += [f"--procedures {options.procedures}"] if options.procedures != PROCEDURES else []
     return " ".join(words)
 
 
@@ -48,16 +51,19 @@ def copy_programs(source, name):
     return str(root / name / "strongroom")
 
 
+def environment(work):
+    return {**programs, "WORK_DIR": str(work), "HOME": str(work), "OPERATOR_RULES": options.rules,
+            "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "PYTHONPATH": f"{HERE.parent}/servers:{HERE.parent}/control:{HERE.parent}",
+            "PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1", "AWS_EC2_METADATA_DISABLED": "true"}
+
+
 def run_seed(seed):
     """Returns whether it passed, and its output unless that is printed already."""
     work = root / str(seed)
     work.mkdir()
-    environment = {**programs, "WORK_DIR": str(work), "HOME": str(work), "OPERATOR_RULES": options.rules,
-                   "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "PYTHONPATH": f"{HERE.parent}/servers:{HERE.parent}/control",
-                   "PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1", "AWS_EC2_METADATA_DISABLED": "true"}
     begin = time.monotonic()
-    ran = subprocess.run([*NAMESPACES, sys.executable, HERE / "seed.py", str(seed), str(options.steps)], env=environment,
-                         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE if len(seeds) > 1 else None,
+    ran = subprocess.run([*NAMESPACES, sys.executable, HERE / "seed.py", str(seed), str(options.steps), str(options.procedures)],
+                         env=environment(work), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE if len(seeds) > 1 else None,
                          stderr=subprocess.STDOUT, text=True)
     output = ran.stdout or ""
     if ran.returncode != 0:
@@ -73,6 +79,9 @@ programs = {"STRONGROOM": copy_programs(options.programs, "current"), "CLOCK_LIB
 subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", HERE.parent / "control/clock.c", "-o", programs["CLOCK_LIBRARY"]], check=True)
 if options.released:
     programs["RELEASED_PROGRAM"] = copy_programs(options.released, "released")
+if subprocess.run([sys.executable, HERE / "command_coverage.py"], env=environment(root)).returncode != 0:
+    shutil.rmtree(root)
+    sys.exit(1)
 failed = []
 with ThreadPoolExecutor(options.jobs) as pool:
     running = {pool.submit(run_seed, seed): seed for seed in seeds}

@@ -1,4 +1,4 @@
-"""One seed, in the namespaces that `run.py` has made: python seed.py SEED STEPS"""
+"""One seed, in the namespaces that `run.py` has made: python seed.py SEED STEPS PROCEDURES"""
 
 import importlib
 import os
@@ -14,7 +14,7 @@ from report import ENFORCED, Violation, log, require
 DEPLOYMENTS = {4: ("up_region", "UpRegion"), 8: ("up_region", "UpRegion"), 0: ("api_cluster", "ApiCluster")}
 
 
-def main(seed, step_count):
+def main(seed, step_count, procedure_count):
     shell("ip link set lo up; mkdir -m 700 runtime")
     os.environ["XDG_RUNTIME_DIR"] = os.path.abspath("runtime")
     module, name = DEPLOYMENTS.get(seed % 10, ("server_cluster", "ServerCluster"))
@@ -32,6 +32,7 @@ def main(seed, step_count):
     steps.check(deployment, is_protected="cures" in ENFORCED)
     if "cures" not in ENFORCED:
         return
+    steps.run_procedures(deployment, Random(f"{seed} end"), procedure_count)
     deployment.ledger.stop_application()
     deployment.configure_clients()
     require("cures", deployment.ledger.probe(deployment.client_config(), 45), "the owner's client.json does not work: see probe.log")

@@ -6,8 +6,11 @@ import shutil
 import time
 from pathlib import Path
 
+import gateway_procedures
+import quorum_procedures
 import server_commands
 import server_faults
+import server_procedures
 from command import execute
 from deployment import Deployment, Hsm
 from gateways import GatewayClients
@@ -31,6 +34,7 @@ class ServerCluster(Deployment):
     COMMANDS = server_commands.COMMANDS
     FAULTS = server_faults.FAULTS
     PASSING_FAULTS = server_faults.PASSING_FAULTS
+    PROCEDURES = [*server_procedures.PROCEDURES, *quorum_procedures.PROCEDURES, *gateway_procedures.PROCEDURES]
     has_copies = True
 
     def __init__(self, random):

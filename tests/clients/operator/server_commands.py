@@ -11,11 +11,9 @@ from command import Command, run
 from common_actions import removal
 from deployment import Fault
 from harness import STRONGROOM
-from machine import RELEASED
+from machine import RELEASED, RELEASED_LEVEL
 from processes import drop_packets
 from report import log, require
-
-RELEASED_LEVEL = 3
 
 
 class Spare:

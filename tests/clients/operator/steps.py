@@ -5,6 +5,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import cures
+import procedures
 from command import Interruption, execute, kill_with, run
 from report import ENFORCED, log, require, require_soon
 
@@ -192,6 +193,11 @@ def check(deployment, is_protected=False):
                      "a new program can make keys, but ")
 
 
+def run_procedures(deployment, random, count):
+    if procedures.perform_some(deployment, random, count):
+        check(deployment, is_protected=True)
+
+
 def step(deployment, random):
     ending = [fault for fault in deployment.faults if fault.steps_left == 0]
     deployment.undo_faults(ending)
@@ -210,3 +216,5 @@ def step(deployment, random):
     check(deployment, is_protected)
     deployment.lifecycle.step(random)
     deployment.after_step(random)
+    if random.random() < 0.5:
+        run_procedures(deployment, random, 1)

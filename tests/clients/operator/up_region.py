@@ -4,6 +4,7 @@ import shutil
 from pathlib import Path
 
 import common_actions
+import up_procedures
 from command import Command, execute
 from common_actions import removal
 from gateways import GatewayClients
@@ -67,6 +68,7 @@ class UpRegion(LocalRegion):
                 (2, renew), (3, backup), (4, common_actions.drill), (7, common_actions.zeroise), (120, common_actions.recover),
                 (3, shrink_a_copy)]
     FAULTS = [*LocalRegion.FAULTS, (2, common_actions.wrong_passwords)]
+    PROCEDURES = up_procedures.PROCEDURES
     pin = "crypto_user:test-password"
     admin_pin = "admin:test-password"
 
