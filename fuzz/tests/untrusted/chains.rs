@@ -254,7 +254,7 @@ fn chain(caller: &Caller, change: fn(&mut Draft)) -> Chain {
     draft.leaf.subject_alt_names = vec![SanType::URI(uri.try_into().unwrap())];
 
     let [anchor_key, middle_key, leaf_key, stranger] =
-        [(); 4].map(|()| KeyPair::generate().unwrap());
+        [(); 4].map(|()| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let other = ca("other");
     let issue = |depth, params: &CertificateParams, key: &KeyPair, issuer, issuer_key| {
         let issuer = if draft.misnamed == Some(depth) { &other } else { issuer };

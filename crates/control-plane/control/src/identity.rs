@@ -91,7 +91,9 @@ pub(crate) fn check_not_lost(key: &Path, public: &Path) -> Result<(), Error> {
 
 fn key(path: &Path, certificate: &Path) -> Result<KeyPair, Error> {
     check_not_lost(path, certificate)?;
-    let pem = kept(path, || Ok(KeyPair::generate().map_err(making)?.serialize_pem()))?;
+    let pem = kept(path, || {
+        Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(making)?.serialize_pem())
+    })?;
     KeyPair::from_pem(&Zeroizing::new(pem)).map_err(making)
 }
 

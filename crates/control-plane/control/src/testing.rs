@@ -22,7 +22,11 @@ pub(crate) const REGION_FILE: &str = include_str!("testing/region.json");
 pub(crate) fn cluster_request(cluster_id: &str) -> String {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, cluster_id);
-    params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap()
+    params
+        .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap()
+        .pem()
+        .unwrap()
 }
 
 /// Says yes to everything, and notes it.

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     fn self_signed() -> CertifiedKey {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let chain = vec![CertificateParams::default().self_signed(&key).unwrap().der().clone()];
         CertifiedKey::from_der(chain, key.into(), &default_provider()).unwrap()
     }

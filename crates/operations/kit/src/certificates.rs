@@ -59,7 +59,7 @@ pub struct IssuedIdentity {
 impl CertificateAuthority {
     pub(crate) fn generate(common_name: &str) -> Result<Self> {
         let params = ca_params(common_name, CA_DAYS)?;
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
         let certificate = params.self_signed(&key).map_err(failed)?;
         Ok(Self { certificate: Certificate::from_der(certificate.der()).map_err(failed)?, key })
     }
@@ -91,7 +91,7 @@ impl CertificateAuthority {
     }
 
     pub(crate) fn issue(&self, params: CertificateParams) -> Result<IssuedIdentity> {
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
         Ok(IssuedIdentity { certificate: self.sign(params, &key)?, key })
     }
 }

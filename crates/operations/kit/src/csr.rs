@@ -107,7 +107,9 @@ mod tests {
             .distinguished_name
             .push(DnType::CommonName, DnValue::BmpString("CA".try_into().unwrap()));
         let subject = |params: &CertificateParams| {
-            let made = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+            let made = params
+                .self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+                .unwrap();
             Certificate::from_der(made.der()).unwrap().subject
         };
         let before = subject(&params);

@@ -129,7 +129,8 @@ pub(crate) fn endorse(
     let mut join = params_named(strongroom_pki::chain::JOIN_NAME);
     join.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     join.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let join_key = KeyPair::generate().map_err(creating(ENDORSEMENT))?;
+    let join_key =
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(creating(ENDORSEMENT))?;
     let joins = match kit {
         Some(kit) => join.signed_by(&join_key, &kit.customer_ca().issuer()?),
         None => join.signed_by(&join_key, &Issuer::new(customer_ca(), read_key(&owner.key)?)),
@@ -205,7 +206,7 @@ fn create_self_signed(files: &KeyFiles, what: &'static str, params: &Certificate
     let key = if files.key.exists() {
         read_key(&files.key)?
     } else {
-        KeyPair::generate().map_err(creating(what))?
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(creating(what))?
     };
     let certificate = params.self_signed(&key).map_err(creating(what))?;
     write_atomically(&files.key, Zeroizing::new(key.serialize_pem()).as_bytes())?;

@@ -111,12 +111,13 @@ mod tests {
     }
 
     fn root() -> Signed {
-        let (params, key) = (params("Owner", ca()), KeyPair::generate().unwrap());
+        let (params, key) =
+            (params("Owner", ca()), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         Signed { der: params.self_signed(&key).unwrap().der().to_vec(), params, key }
     }
 
     fn under(issuer: &Signed, params: CertificateParams) -> Signed {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let signer = Issuer::from_params(&issuer.params, &issuer.key);
         Signed { der: params.signed_by(&key, &signer).unwrap().der().to_vec(), params, key }
     }
