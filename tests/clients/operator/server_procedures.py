@@ -104,15 +104,11 @@ def review_and_prune_audit_logs(cluster, terminal, random):
     def logs(member):
         return {it["hsm_id"]: it[member] for it in terminal.values(f"audit status {DIR}")}
 
-    def has_creation():
-        return '"create-objects"' in terminal.attempt(f"audit query --key {terminal.name} {DIR}").output
-
     for uses in ["counted", "each"]:
         terminal.run(f"audit policy --uses {uses} {DIR}")
         terminal.expect_soon(lambda: logs("uses"), {hsm.id: uses for hsm in cluster.members})
     terminal.make_key()
-    # A change can be read from the logs only a moment after its answer.
-    terminal.expect_soon(has_creation, True)
+    terminal.expect('"create-objects"' in terminal.attempt(f"audit query --key {terminal.name} {DIR}").output, True)
     hsm = random.choice(cluster.members)
     last = logs("last")[hsm.id]
     terminal.expect(terminal.values(f"audit tail --hsm {hsm.id} {DIR}")[-1]["record"] >= last, True)

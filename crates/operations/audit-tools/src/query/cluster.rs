@@ -53,7 +53,8 @@ impl ClusterLogs {
         }
         let hsms = export::hsms(&this.client, &[])?;
         for hsm_id in &hsms {
-            match this.client.audit_status(hsm_id, false) {
+            // Without a signature, the extent may lack the changes of the last 100 ms.
+            match this.client.audit_status(hsm_id, true) {
                 Ok(status) => {
                     let name = (status.hsm_id.clone(), short(&status.chain_id));
                     this.logs.entry(name).or_default().live = Some(status);

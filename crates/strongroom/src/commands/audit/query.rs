@@ -55,7 +55,7 @@ pub(super) fn run(options: QueryOptions) -> Result {
         if summary { RecordSource::DistinctFiles(files) } else { RecordSource::Files(files) }
     } else if is_one_log {
         let client = connect(&region.region())?;
-        let hsm_id = client.audit_status(hsm.as_deref().unwrap_or_default(), false)?.hsm_id;
+        let hsm_id = client.audit_status(hsm.as_deref().unwrap_or_default(), true)?.hsm_id;
         if hsm.is_none() {
             eprintln!("reading only {}: --hsm chooses another", escape::line(&hsm_id));
         }
