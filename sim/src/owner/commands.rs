@@ -61,7 +61,7 @@ pub(super) fn run(site: &Site, directory: usize, task: &Task, steps: usize) -> C
     let exit = match open(&mut executor, task).map(|command| {
         strongroom_planner::run(
             &mut executor,
-            &Request { command, has_kit: true, appliances: None },
+            &Request { command, has_kit: true, appliances: None, has_settings: false },
         )
     }) {
         Ok(Ok(())) => CommandResult::Done,

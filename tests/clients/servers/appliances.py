@@ -5,6 +5,7 @@ In the long form $S3 is moto's command, and $OLD_SERVER is version 0.4.0.
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -130,10 +131,39 @@ with case("a wrong access key reaches only one member, also if the command is re
     starts = len(first.states) + len(second.states)
     for _ in range(2):
         refused("cannot write to the bucket", "appliance", "set", "--dir", "prod", *KIT, *credentials("WRONGKEY"))
+    refused("cannot write to the bucket", "appliance", "set", "--dir", "prod", *KIT)
     assert len(first.states) + len(second.states) == starts + 1
     assert sum("WRONGKEY" in (it.dir / "appliance.json").read_text() for it in [first, second]) == 1
     assert strongroom("appliance", "set", "--dir", "prod", *KIT, *credentials("SECONDKEY")).count("restarted with") == 1
     assert_appliances("prod", [first, second], was_ordinary=False)
+
+def destinations():
+    return sorted(json.loads((it.dir / "appliance.json").read_text())["backup_to"] for it in [first, second])
+
+
+with case("a second appliance set, from another directory, stores nothing"):
+    shutil.copytree("prod", "prod-copy")
+    running = subprocess.Popen([STRONGROOM, "appliance", "set", "--dir", "prod", *KIT, "--backup-to", "s3://site/winner"],
+                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    try:
+        next(line for line in running.stdout if "backups to s3://site/winner" in line)
+        running.send_signal(signal.SIGSTOP)
+        refused("no setting was changed", "appliance", "set", second, "--dir", "prod-copy", *KIT, "--backup-to", "s3://site/loser")
+        assert destinations() == ["s3://site/prod", "s3://site/winner"]
+        running.send_signal(signal.SIGCONT)
+        output = running.communicate()[0]
+        assert running.returncode == 0 and destinations() == ["s3://site/winner"] * 2, output
+    finally:
+        running.kill()
+
+with case("status and doctor show an interrupted appliance set, until it is repeated"):
+    change = ["appliance", "set", "--dir", "prod", *KIT, "--backup-to", "s3://site/prod"]
+    killed_at("backups to s3://site/prod", *change)
+    [pending], [differing] = problems("prod", "settings-pending"), problems("prod", "settings-differ")
+    assert pending.startswith(f"{first} has stored") and f"s3://site/prod on {first}; s3://site/winner on {second}" in differing, (pending, differing)
+    assert differing in attempt("doctor", "--dir", "prod").stdout
+    assert strongroom(*change).count("restarted with") == 2
+    assert not problems("prod", "settings-pending") + problems("prod", "settings-differ")
 
 with case("status shows init's report of a changed disk, until it is undone"):
     (first.files / "disk-changed").write_text("the boot image has changed")
@@ -153,9 +183,14 @@ with case("status says why an appliance is locked"):
     [problem] = problems("prod", "appliance-locked")
     assert "without proof" in problem and "PCR 9 has" in problem and "\x1b" not in problem, problem
 
-with case("appliance set names the appliances that do not respond"):
+with case("without a majority, appliance set stores nothing, and no report advises replace"):
+    refused("all servers must respond first", "appliance", "set", first, "--dir", "prod", *KIT, "--zone", "west")
+    assert "west" not in (first.dir / "appliance.json").read_text()
+    second = second.with_new_disk(image)
+    for command in ["status", "doctor"]:
+        wait_for("no cure that needs a leader", lambda it=command: f"`strongroom replace {second}" not in attempt(it, "--dir", "prod").stdout)
     first.kill()
-    refused("when these servers respond", "appliance", "set", "--dir", "prod", *KIT, "--zone", "west")
+    refused("when these servers respond", "appliance", "set", "--dir", "prod", *KIT)
 
 if not IS_FULL:
     finish("appliances")
@@ -245,6 +280,15 @@ with case("logs --follow outlasts the restarts of appliance set, which fail no c
     finally:
         follower.kill()
 
+with case("appliance set does not succeed beside an add that may inherit the old settings"):
+    [d] = boot([3], image)
+    shutil.copytree("moved", "moved-adding")
+    adding = ["--dir", "moved-adding", *OWNER]
+    killed_at(f"{d} claimed", "add", d, *adding, *claim_options(d))
+    refused(f"{d}, which may have the old settings", "appliance", "set", "--dir", "moved", *KIT, "--backup-to", "s3://site/later")
+    strongroom("add", d, *adding, *claim_options(d))
+    strongroom("leave", d, "--dir", "moved-adding", *KIT)
+
 with case("a forced replace waits for the new volume, and keeps the zone"):
     strongroom("appliance", "set", a, "--dir", "moved", *KIT, "--zone", "south")
     wait_for("the new zone", lambda: any(it["zone"] == "south" for it in status("moved")["hsms"]))
@@ -252,6 +296,14 @@ with case("a forced replace waits for the new volume, and keeps the zone"):
     strongroom("replace", a, "--force", *owner, *claim_options(a), "--dry-run")
     strongroom("replace", a, "--force", *owner, *claim_options(a))
     assert a.states[-2:] == ["new", "claimed"] and "south" in (a.dir / "appliance.json").read_text()
+    assert_appliances("moved", [a, b, c], was_ordinary=True)
+
+with case("the cure that status names for an empty appliance works"):
+    c = c.with_new_disk(image)
+    booted.append(c)
+    [problem] = wait_for("a leader", lambda: [it for it in problems("moved", "hsm-data-lost") if "`strongroom replace" in it])
+    cure = problem.split("`")[1].replace("IMAGE", str(image.file)).replace("HASH", c.machine.hash)
+    strongroom(*cure.split()[1:], *OWNER)
     assert_appliances("moved", [a, b, c], was_ordinary=True)
 
 with case("a new kit keeps the identities"):

@@ -167,6 +167,10 @@ pub enum ProblemKind {
     OrdinaryMember = 65,
     /// All members are appliances, but the cluster does not require that.
     AppliancesNotRequired = 66,
+    /// An appliance has stored settings that only its next start will apply.
+    SettingsPending = 67,
+    /// The appliances have different settings, besides their zones.
+    SettingsDiffer = 68,
 }
 
 impl Problem {
@@ -294,6 +298,8 @@ impl ProblemKind {
             Self::ApplianceLocked => "appliance-locked",
             Self::OrdinaryMember => "ordinary-member",
             Self::AppliancesNotRequired => "appliances-not-required",
+            Self::SettingsPending => "settings-pending",
+            Self::SettingsDiffer => "settings-differ",
             Self::NameUnresolved => "name-unresolved",
             Self::EarlierAccess => "earlier-access",
             Self::MemberListOutdated => "member-list-outdated",

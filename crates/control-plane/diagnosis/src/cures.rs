@@ -6,6 +6,7 @@
 use strongroom_description::GatewayKind;
 use strongroom_files::escape::shell_quote;
 use strongroom_protocols::message_kinds::{LockedUsers, lock_out_prefix, with_gateway_cure};
+use strongroom_provisioner::Error;
 use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::driver::{DeploymentMode, OperatorCommands};
 use strongroom_provisioner::service_health::{gateway_lock_out, locked_crypto_users};
@@ -47,6 +48,17 @@ pub(crate) fn fit(cluster_dir: &ClusterDir, message: &str) -> String {
         message
             .replace(&format!("`strongroom {command}`"), &format!("`strongroom {command}{option}`"))
     })
+}
+
+/// The same for the reason why an HSM does not respond.
+pub(crate) fn fit_error(cluster_dir: &ClusterDir, error: &Error, is_replaceable: bool) -> String {
+    match error {
+        Error::ServerEmpty { server, hsm_id, .. } if !is_replaceable => {
+            Error::ServerEmpty { server: server.clone(), hsm_id: hsm_id.clone(), cure: None }
+                .to_string()
+        }
+        _ => fit(cluster_dir, &error.to_string()),
+    }
 }
 
 /// The same for a message of an HSM. One about locked users becomes a message for each of them.

@@ -71,6 +71,10 @@ pub fn report(
     cluster
         .services
         .extend(cluster.best.and_then(|best| backups::returned_servers(cluster_dir, best)));
+    if let Some(best) = cluster.best {
+        let responding = found.iter().filter(|it| it.status.is_ok()).map(|it| &it.hsm);
+        cluster.services.extend(appliances::settings_problems(cluster_dir, best, responding));
+    }
     if let Some(output) = output {
         cluster.print(cluster_dir, description, output);
     }
@@ -227,13 +231,13 @@ impl<'a> ClusterStatus<'a> {
         error: &Error,
     ) -> String {
         let is_replaceable = self.leader().is_some() && self.member(&hsm.hsm_id).is_some();
-        match error {
-            Error::ServerEmpty { server, hsm_id, .. } if !is_replaceable => {
-                Error::ServerEmpty { server: server.clone(), hsm_id: hsm_id.clone(), cure: None }
-                    .to_string()
-            }
-            _ => cures::fit(cluster_dir, &error.to_string()),
-        }
+        self.complete_cure(cluster_dir, cures::fit_error(cluster_dir, error, is_replaceable))
+    }
+
+    fn complete_cure(&self, cluster_dir: &ClusterDir, message: String) -> String {
+        self.best
+            .map(|best| appliances::complete_cure(cluster_dir, best, &message))
+            .unwrap_or(message)
     }
 
     /// All that the operator should know, each message once, the most urgent first.
@@ -250,6 +254,9 @@ impl<'a> ClusterStatus<'a> {
         }
         problems.extend(self.cluster_problems(cluster_dir, is_current));
         problems.extend(health::of_backup_key(cluster_dir));
+        for problem in &mut problems {
+            problem.message = self.complete_cure(cluster_dir, std::mem::take(&mut problem.message));
+        }
         problems.sort_by(|a, b| a.message.cmp(&b.message));
         problems.dedup_by(|a, b| a.message == b.message);
         urgency::sort(&mut problems);
@@ -260,8 +267,12 @@ impl<'a> ClusterStatus<'a> {
     fn directory_problem(&self, cluster_dir: &ClusterDir) -> Option<Problem> {
         let cluster_dir = &OwnerDir::of(cluster_dir)?;
         let Some(best) = self.best else {
+            let is_of_appliances =
+                cluster_dir.find().ok().flatten().is_some_and(|it| it.appliances_only);
+            let options =
+                if is_of_appliances { " --appliance IMAGE --machine HASH…" } else { "" };
             let message = format!(
-                "no server's HSM responds. If all are lost for good, `strongroom restore FILE SERVER…` brings a backup onto \
+                "no server's HSM responds. If all are lost for good, `strongroom restore FILE SERVER…{options}` brings a backup onto \
                  empty servers. {}",
                 mismatches::replaced_servers_cure(&cluster_dir.dir_option())
             );
@@ -520,7 +531,7 @@ impl<'a> ClusterStatus<'a> {
     }
 }
 
-fn leads(status: &StatusReply) -> bool {
+pub(crate) fn leads(status: &StatusReply) -> bool {
     !status.leader.is_empty() && status.leader == status.hsm_id
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use strongroom_aws::storage::Storage;
 use strongroom_description::ServerLocation;
 use strongroom_files::escape;
-use strongroom_planner::{ApplianceRequest, Observation, Target};
+use strongroom_planner::{ApplianceRequest, Observation, StepEffect, Target};
 use strongroom_protocols::appliance::messages::{MachineHash, qualifying_data};
 use strongroom_protocols::appliance::settings::{
     ApplianceIdentity, ApplianceSettings, AwsAccessKey,
@@ -53,7 +53,6 @@ impl ApplianceOptions {
         self.expected.as_ref().map(|(image, machines)| ApplianceRequest {
             image: image.id.to_string(),
             machines: machines.iter().map(ToString::to_string).collect(),
-            has_settings: !self.changes.is_empty(),
         })
     }
 
@@ -103,9 +102,12 @@ impl ApplianceOptions {
         });
         // A failed `appliance set` leaves wrong or untried settings on one member.
         let mut members: Vec<_> = members.collect();
+        let infos: Vec<_> =
+            members.iter().filter_map(|hsm| Some(&state.server_of(hsm)?.info)).collect();
         members.sort_by_key(|hsm| {
             let info = &state.server_of(hsm)?.info;
-            Some((!info.unwritable.is_empty(), info.has_pending_settings))
+            let differing = infos.iter().filter(|it| it.settings != info.settings).count();
+            Some((!info.unwritable.is_empty(), info.has_pending_settings, differing))
         });
         // Other settings must not take the place of a member's because that has failed to answer.
         let mut inherited = Ok(ApplianceSettings::default());
@@ -164,51 +166,64 @@ impl SettingsChanges {
         Ok(settings)
     }
 
+    /// Whether they would change one appliance's stored settings. If not, it checks and reports those.
+    pub(crate) fn compare(
+        &self,
+        server: &ServerClient<'_>,
+        progress: &Progress,
+    ) -> Result<StepEffect> {
+        let present = read_settings(server)?;
+        if self.apply(present.clone())? != present {
+            return Ok(StepEffect::Changed);
+        }
+        report_settings(server, &present, progress);
+        // They may have come with the claim, or with a command that has failed.
+        let info = server.call(&ServerRequest::Probe)?;
+        if !info.has_pending_settings {
+            check_can_write(server, &info.unwritable)?;
+        }
+        Ok(StepEffect::Unchanged)
+    }
+
     /// Changes one appliance's stored settings, and reports the result.
     pub(crate) fn store(&self, server: &ServerClient<'_>, progress: &Progress) -> Result {
-        let present = read_settings(server)?;
-        let changed = self.apply(present.clone())?;
-        if changed != present {
-            server.call(&ServerRequest::StoreSettings(changed.clone().into()))?;
-        } else if !self.is_empty() {
-            // They may have come with the claim, or with a command that has failed.
-            let info = server.call(&ServerRequest::Probe)?;
-            if !info.has_pending_settings {
-                check_can_write(server, &info.unwritable)?;
-            }
-        }
-        let ApplianceSettings {
-            backup_to, access_key, region, endpoint, time_servers, zone, ..
-        } = &changed;
-        let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let has_ca_file = !changed.ca_certificates.is_empty();
-        progress.push(
-            "appliances",
-            serde_json::json!({
-                "server": server.location().to_string(),
-                "backup-to": backup_to,
-                "access-key-id": access_key.id,
-                "s3-region": given(region),
-                "s3-endpoint": given(endpoint),
-                "has-s3-ca-file": has_ca_file,
-                "time-servers": time_servers,
-                "zone": given(zone),
-            }),
-        );
-        let parts = [
-            ("backups to", given(backup_to)),
-            ("access key", given(&access_key.id)),
-            ("region", given(region)),
-            ("endpoint", given(endpoint)),
-            ("CAs", has_ca_file.then(|| "from a file".to_owned())),
-            ("time from", given(&time_servers.join(" "))),
-            ("zone", given(zone)),
-        ];
-        let parts = parts.into_iter().filter_map(|(name, it)| Some(format!("{name} {}", it?)));
-        let parts = parts.collect::<Vec<_>>().join(", ");
-        progress.step(format_args!("{}: {}", server.location(), escape::line(&parts)));
+        let changed = self.apply(read_settings(server)?)?;
+        server.call(&ServerRequest::StoreSettings(changed.clone().into()))?;
+        report_settings(server, &changed, progress);
         Ok(())
     }
+}
+
+fn report_settings(server: &ServerClient<'_>, settings: &ApplianceSettings, progress: &Progress) {
+    let ApplianceSettings { backup_to, access_key, region, endpoint, time_servers, zone, .. } =
+        settings;
+    let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let has_ca_file = !settings.ca_certificates.is_empty();
+    progress.push(
+        "appliances",
+        serde_json::json!({
+            "server": server.location().to_string(),
+            "backup-to": backup_to,
+            "access-key-id": access_key.id,
+            "s3-region": given(region),
+            "s3-endpoint": given(endpoint),
+            "has-s3-ca-file": has_ca_file,
+            "time-servers": time_servers,
+            "zone": given(zone),
+        }),
+    );
+    let parts = [
+        ("backups to", given(backup_to)),
+        ("access key", given(&access_key.id)),
+        ("region", given(region)),
+        ("endpoint", given(endpoint)),
+        ("CAs", has_ca_file.then(|| "from a file".to_owned())),
+        ("time from", given(&time_servers.join(" "))),
+        ("zone", given(zone)),
+    ];
+    let parts = parts.into_iter().filter_map(|(name, it)| Some(format!("{name} {}", it?)));
+    let parts = parts.collect::<Vec<_>>().join(", ");
+    progress.step(format_args!("{}: {}", server.location(), escape::line(&parts)));
 }
 
 fn read_settings(server: &ServerClient<'_>) -> Result<ApplianceSettings> {

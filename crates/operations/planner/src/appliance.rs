@@ -1,4 +1,4 @@
-//! All that differs for appliances: attestation before a claim, the cluster's rules, and the settings.
+//! What differs for appliances: attestation before a claim, and the cluster's rules.
 //!
 //! Only an attested key gets a certificate with an [`ApplianceIdentity`]. The rules follow from those certificates, so
 //! a command needs its options only to claim a server, and any directory can finish the rest.
@@ -7,16 +7,18 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use strongroom_description::{HsmDescription, ServerLocation};
+use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
 use strongroom_protocols::appliance::settings::ApplianceIdentity;
 use strongroom_vault::level::HAS_APPLIANCE_RULES;
 use strongroom_wire::appliance::{ApplianceRules, VerifiedAppliance};
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::ClusterPhase;
 
-use crate::planner::{MapRefusal as _, Need, Planner};
+use crate::planner::{Need, Planner};
 use crate::refusal::refuse;
-use crate::{ClaimedServer, Command, Condition, Observation, ServerState, Step, Target};
+use crate::{
+    ClaimedServer, Command, Condition, Decision, Observation, Refusal, ServerState, Step, Target,
+};
 
 /// The time for the members to replace their secrets, after the last ordinary server has left.
 const NEW_SECRETS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,8 +31,6 @@ pub struct ApplianceRequest {
     pub image: String,
     /// The hashes of the machines that they may run on.
     pub machines: Vec<String>,
-    /// Whether an option changes their settings.
-    pub has_settings: bool,
 }
 
 /// The steps for appliances.
@@ -47,7 +47,9 @@ pub enum ApplianceStep {
     RaiseLevel,
     /// Sign these rules in place of the observed ones.
     SetRules(Box<ApplianceRules>),
-    /// Apply the options to a server's stored settings.
+    /// Find out whether the options change a server's stored settings. If not, check and report those.
+    CompareSettings(Target),
+    /// Apply the options to a server's stored settings, and report the result.
     StoreSettings(Target),
     /// Restart a server, and wait for its HSM and gateways.
     Restart(Target),
@@ -67,10 +69,36 @@ impl fmt::Display for ApplianceStep {
                 let count = rules.members.len();
                 write!(f, "record {count} appliances, and that the keys were on an ordinary server")
             }
+            Self::CompareSettings(target) => write!(f, "read the settings of {target}"),
             Self::StoreSettings(target) => write!(f, "store the settings of {target}"),
             Self::Restart(target) => write!(f, "restart {target} with its new settings"),
         }
     }
+}
+
+/// Completes each `replace` and `add` in a message that would be refused without an appliance's options.
+pub fn with_appliance_options(
+    message: &str,
+    (description, rules): (&ClusterDescription, Option<&ApplianceRules>),
+    takes_appliances_only: bool,
+) -> String {
+    let is_appliance = |name: &str| {
+        let hsm = description.find_hsm(name.trim_matches('\''));
+        hsm.zip(rules).is_some_and(|(hsm, rules)| rules.record(&hsm.hsm_id).is_some())
+    };
+    let complete = |part: &str| {
+        let arguments = ["strongroom replace ", "strongroom add "]
+            .into_iter()
+            .find_map(|command| part.strip_prefix(command))
+            .filter(|it| !it.contains("--appliance"));
+        match arguments.and_then(|it| it.split(' ').next()) {
+            Some(name) if takes_appliances_only || is_appliance(name) => {
+                format!("{part} {OPTIONS}")
+            }
+            _ => part.to_owned(),
+        }
+    };
+    message.split('`').map(complete).collect::<Vec<_>>().join("`")
 }
 
 impl Observation {
@@ -134,8 +162,19 @@ impl Planner<'_> {
             || (!self.state.directory.is_stored && self.initial().has_claimed_appliance())
     }
 
+    /// The decision, with cures that work for this cluster's appliances.
+    pub(crate) fn complete_cures(&self, mut decision: Decision) -> Decision {
+        if let Decision::Refuse(Refusal { message, .. })
+        | Decision::Run(Step::Report { message, .. }) = &mut decision
+        {
+            let cluster = (self.description(), self.state.appliance_rules());
+            *message = with_appliance_options(message, cluster, self.takes_appliances_only());
+        }
+        decision
+    }
+
     /// The servers that the command wants in the cluster.
-    fn named_servers(&self) -> Vec<&ServerLocation> {
+    pub(crate) fn named_servers(&self) -> Vec<&ServerLocation> {
         match &self.request.command {
             Command::Init(setup) | Command::Restore(setup) => setup.servers.iter().collect(),
             Command::Add(locations) => locations.iter().collect(),
@@ -384,88 +423,5 @@ impl Planner<'_> {
                 self.option()
             ),
         )
-    }
-
-    fn has_settings(&self) -> bool {
-        self.request.appliances.as_ref().is_some_and(|it| it.has_settings)
-    }
-
-    /// A member that works must not leave for one whose options keep it from making backups.
-    pub(crate) fn check_settings_of_successor(&self, new: &ServerLocation) -> Need {
-        if !self.has_settings() {
-            return Ok(());
-        }
-        self.apply_settings(self.staying().find(|hsm| hsm.is_on(new)).as_slice())
-    }
-
-    /// The settings of a repeated command count for the servers that an earlier one has claimed.
-    pub(crate) fn apply_repeated_settings(&self) -> Need {
-        if !self.has_settings() {
-            return Ok(());
-        }
-        let named = self.named_servers();
-        let earlier = self.staying().filter(|hsm| {
-            named.iter().any(|it| hsm.is_on(it)) && self.initial().server_of(hsm).is_some()
-        });
-        self.apply_settings(&earlier.collect::<Vec<_>>())
-    }
-
-    /// `appliance set`. Without `names`, it is for all appliances.
-    pub(crate) fn set_appliances(&self, names: &[String]) -> Need {
-        // Without a leader, nobody can tell what a silent server is.
-        let is_appliance = |hsm: &&HsmDescription| {
-            self.initial().appliance(&hsm.hsm_id).is_some()
-                || (self.initial().leader().is_none() && self.initial().server_of(hsm).is_none())
-        };
-        let mut hsms: Vec<_> =
-            self.staying().filter(|it| names.is_empty() && is_appliance(it)).collect();
-        for name in names {
-            match self.description().find_hsm(name).filter(is_appliance) {
-                Some(hsm) => hsms.push(hsm),
-                None => refuse!(
-                    UnknownServer,
-                    "the cluster has no appliance {name}: `strongroom status{}` lists its servers",
-                    self.option()
-                ),
-            }
-        }
-        if hsms.is_empty() {
-            refuse!(
-                InvalidRequest,
-                "the cluster has no appliance: change each server's own options"
-            );
-        }
-        let (present, away): (Vec<_>, Vec<_>) =
-            hsms.into_iter().partition(|hsm| self.initial().server_of(hsm).is_some());
-        self.apply_settings(&present)?;
-        if !away.is_empty() {
-            let failures = self.initial().failure_lines(away);
-            refuse!(ServerUnavailable, "repeat this command when these servers respond{failures}");
-        }
-        Ok(())
-    }
-
-    /// Finishes one member before the next one gets the settings, so that wrong ones reach only the first.
-    fn apply_settings(&self, hsms: &[&HsmDescription]) -> Need {
-        let targets = Target::all(hsms.iter().copied());
-        let running: Vec<_> = self.staying().filter(|it| self.state.status(it).is_some()).collect();
-        for (restarts, (hsm, target)) in hsms.iter().zip(targets).enumerate() {
-            self.once(Step::Appliance(ApplianceStep::StoreSettings(target.clone())))?;
-            let step = Step::Appliance(ApplianceStep::Restart(target));
-            if !self.history.has_tried(|it| *it == step) {
-                if self.state.server_of(hsm).is_some_and(|it| !it.info.has_pending_settings) {
-                    continue;
-                }
-                let ready = self.await_ready(&running);
-                ready.and_then(|()| self.prepare_restart(&hsm.hsm_id, restarts)).reword(|problem| {
-                    format!(
-                        "{problem}\n{} has stored the settings for its next start. Repeat this command to finish the change.",
-                        hsm.whereabouts()
-                    )
-                })?;
-            }
-            self.once(step)?;
-        }
-        Ok(())
     }
 }

@@ -167,7 +167,9 @@ fn predict_for_appliances(state: &mut Observation, step: &ApplianceStep) {
                 server.info.has_pending_settings = matches!(step, ApplianceStep::StoreSettings(_));
             }
         }
-        ApplianceStep::Attest(_) | ApplianceStep::AwaitEmpty(_) => {}
+        ApplianceStep::Attest(_)
+        | ApplianceStep::AwaitEmpty(_)
+        | ApplianceStep::CompareSettings(_) => {}
     }
 }
 

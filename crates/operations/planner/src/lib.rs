@@ -20,6 +20,7 @@
 #![forbid(unsafe_code)]
 
 mod appliance;
+mod appliance_settings;
 mod changes;
 mod dry_run;
 mod enrolment;
@@ -43,7 +44,7 @@ mod step;
 mod tests;
 mod upgrade;
 
-pub use appliance::{ApplianceRequest, ApplianceStep};
+pub use appliance::{ApplianceRequest, ApplianceStep, with_appliance_options};
 pub use dry_run::DryRun;
 pub use history::{FailureKind, History, StepEffect, StepFailure};
 pub use members::with_outdated_membership;

@@ -163,6 +163,10 @@ impl Observation {
             Some(ServerState::Claimed(other)) => {
                 format!("the server of {} answers there, and not that of {id}", other.hsm_id)
             }
+            // `replace` needs a leader.
+            Some(ServerState::Empty { .. }) if self.leader().is_none() => {
+                format!("the server there is empty, so {id} is lost")
+            }
             Some(ServerState::Empty { .. }) => format!(
                 "the server there is empty, so {id} is lost: run `strongroom replace {name}{}`",
                 self.directory.option

@@ -76,7 +76,7 @@ pub fn plan(request: &Request, observation: &Observation, history: &History) -> 
     if history.refusal.is_none()
         && let Err(decision) = planner.check_claimed_servers()
     {
-        return decision;
+        return planner.complete_cures(decision);
     }
     let needs = match (&history.refusal, &request.command) {
         (Some(refusal), _) => planner.withdraw(refusal),
@@ -99,7 +99,8 @@ pub fn plan(request: &Request, observation: &Observation, history: &History) -> 
         }
         _ => Ok(()),
     });
-    needs.and_then(|()| planner.apply_repeated_settings()).err().unwrap_or(Decision::Done)
+    let needs = needs.and_then(|()| planner.apply_repeated_settings());
+    needs.err().map_or(Decision::Done, |it| planner.complete_cures(it))
 }
 
 /// `Ok` if a need is met, else the decision that comes first.

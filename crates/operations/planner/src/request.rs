@@ -13,6 +13,8 @@ pub struct Request {
     pub has_kit: bool,
     /// With `--appliance`.
     pub appliances: Option<ApplianceRequest>,
+    /// Whether an option changes the appliances' settings.
+    pub has_settings: bool,
 }
 
 /// The commands that are planned.

@@ -98,7 +98,15 @@ impl Model {
     /// Returns whether it has ended before it was killed, and with which refusal.
     fn run_for(&mut self, command: Command, steps: usize) -> Option<Option<RefusalReason>> {
         (self.steps, self.steps_left) = (Vec::new(), steps);
-        match run(self, &Request { command, has_kit: true, appliances: self.appliances.clone() }) {
+        match run(
+            self,
+            &Request {
+                command,
+                has_kit: true,
+                appliances: self.appliances.clone(),
+                has_settings: false,
+            },
+        ) {
             Ok(()) => Some(None),
             Err(CommandError::Refused(refusal, _)) if self.steps_left > 0 => {
                 Some(Some(refusal.reason))
@@ -301,7 +309,11 @@ fn forced_removal_fails_if_another_directory_has_taken_a_receipt() {
     // Without the kit, as below level 4, the cluster has no record of the command.
     model.failing = |step| matches!(step, Step::Remove(_));
     model.steps_left = 1000;
-    run(&mut model, &Request { command: forced(), has_kit: false, appliances: None }).unwrap_err();
+    run(
+        &mut model,
+        &Request { command: forced(), has_kit: false, appliances: None, has_settings: false },
+    )
+    .unwrap_err();
     model.failing = |_| false;
     let marked = std::mem::replace(&mut model.state.directory.description, unmarked);
     assert_eq!(model.run(leave("c")), None);
@@ -316,7 +328,7 @@ fn forced_removal_fails_if_another_directory_has_taken_a_receipt() {
 /// A predicted appliance has an empty machine's hash.
 fn with_image(image: &str) -> Option<ApplianceRequest> {
     let machines = vec![String::new()];
-    Some(ApplianceRequest { image: image.to_owned(), machines, has_settings: false })
+    Some(ApplianceRequest { image: image.to_owned(), machines })
 }
 
 #[test]
@@ -376,6 +388,21 @@ fn upgrade_of_the_last_appliance_drops_its_image() {
         assert_eq!(model.run(replace(old, new)), None);
         assert_eq!(model.state.appliance_rules().unwrap().images.join(" "), images);
     }
+}
+
+#[test]
+fn cures_for_appliances_have_their_options() {
+    let mut model = Model { appliances: with_image("1"), ..Model::cluster("a") };
+    assert_eq!(model.run(Command::Add(locations("b"))), None);
+    let cluster = (model.state.description(), model.state.appliance_rules());
+    let message = "`strongroom replace a`, `strongroom replace b --force`, `strongroom add c` or `strongroom add`";
+    let count = |message: &str, is_required| {
+        crate::with_appliance_options(message, cluster, is_required)
+            .matches("--machine HASH`")
+            .count()
+    };
+    assert_eq!([count(message, false), count(message, true)], [1, 3]);
+    assert_eq!(count("`strongroom add c --appliance IMAGE --machine HASH`", true), 1);
 }
 
 #[test]

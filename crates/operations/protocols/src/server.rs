@@ -4,6 +4,7 @@
 //! reads nothing but a [`TokenProof`]. After that come one [`ServerRequest`] and one [`ServerReply`], each a line of JSON.
 //! A refusal is followed by one more line with its code, which released callers don't read.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
 
@@ -225,6 +226,9 @@ pub struct ServerInfo {
     /// Whether it is an appliance with stored settings that only a restart will apply.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_pending_settings: bool,
+    /// An appliance's [`ApplianceSettings::summary`] of its stored settings.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
 }
 
 impl ServerInfo {

@@ -15,7 +15,7 @@ use strongroom_protocols::appliance::layout;
 use strongroom_protocols::appliance::messages::qualifying_data;
 use strongroom_protocols::appliance::settings::ApplianceSettings;
 use strongroom_protocols::server::{
-    ServerClaim, ServerGreeting, ServerReply, ServerRequest, read_line, write_line,
+    ServerClaim, ServerGreeting, ServerInfo, ServerReply, ServerRequest, read_line, write_line,
 };
 use strongroom_provisioner::certificates::parse_certificate;
 use strongroom_provisioner::directory::{read_json, write_json};
@@ -201,8 +201,14 @@ impl Appliance {
         write_json(&self.dir.join(SETTINGS_FILE), settings)
     }
 
-    pub(crate) fn has_pending_settings(&self) -> bool {
-        self.stored_settings().is_ok_and(|stored| Some(&stored) != self.applied.as_deref())
+    /// The members of a server's state that only an appliance has.
+    pub(crate) fn settings_info(&self) -> ServerInfo {
+        let Ok(stored) = self.stored_settings() else { return ServerInfo::default() };
+        ServerInfo {
+            has_pending_settings: Some(&stored) != self.applied.as_deref(),
+            settings: stored.summary(),
+            ..ServerInfo::default()
+        }
     }
 
     /// Opens a destination with the owner's settings, which never enter the environment.

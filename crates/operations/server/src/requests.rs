@@ -90,7 +90,12 @@ pub(crate) fn handle<'a>(
                 Ok(turn) => turn,
                 Err(TryLockError::Poisoned(turn)) => turn.into_inner(),
                 Err(TryLockError::WouldBlock) => {
-                    let message = "another `strongroom upgrade` is running: wait for its end";
+                    let message = match server.settings.appliance {
+                        None => "another `strongroom upgrade` is running: wait for its end",
+                        Some(_) => {
+                            "another command is restarting the servers, such as `appliance set`: wait for its end"
+                        }
+                    };
                     return Err(Error::Refusing(RefusalKind::Busy, message.into()));
                 }
             });
@@ -160,11 +165,7 @@ pub(crate) fn handle<'a>(
         unwritable: server.unwritable(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         founds: claimed.claim().founds,
-        has_pending_settings: server
-            .settings
-            .appliance
-            .as_ref()
-            .is_some_and(Appliance::has_pending_settings),
+        ..server.settings.appliance.as_ref().map(Appliance::settings_info).unwrap_or_default()
     };
     Ok((ServerReply::Info(info), follow_up))
 }

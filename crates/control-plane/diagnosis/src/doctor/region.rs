@@ -17,7 +17,7 @@ use strongroom_wire::health::{Problem, ProblemKind, Severity};
 
 use super::{IGNORED, hsms};
 use crate::doctor::report::{APPLIANCES, DoctorReport, Finding, KEYS, SERVICES};
-use crate::{cures, health, status};
+use crate::{appliances, cures, health, status};
 
 const SEE_STATUS: &str = "`strongroom status` shows each HSM";
 
@@ -77,9 +77,11 @@ pub(crate) fn check_hsms(
             .map(|it| it.open()?.call(&ServerRequest::Probe))
             .transpose()
     };
-    driver::in_parallel(&description.staying(), probe);
-    let statuses = driver::statuses(&cluster_dir, &description.staying());
-    if let Some(status) = statuses.iter().flatten().max_by_key(|status| status.log_index) {
+    let staying = description.staying();
+    driver::in_parallel(&staying, probe);
+    let statuses = driver::statuses(&cluster_dir, &staying);
+    let newest = statuses.iter().flatten().max_by_key(|status| status.log_index);
+    if let Some(status) = newest {
         if let Some(problem) = crate::backups::returned_servers(&cluster_dir, status) {
             report.add_problem(KEYS, problem, SEE_STATUS);
         }
@@ -92,19 +94,27 @@ pub(crate) fn check_hsms(
                 false => Finding::warning(APPLIANCES, standing.summary(), SEE_STATUS),
             });
         }
+        let responding = staying.iter().zip(&statuses).filter(|it| it.1.is_ok()).map(|it| it.0);
+        for problem in appliances::settings_problems(&cluster_dir, status, responding) {
+            report.add_problem(APPLIANCES, problem, SEE_STATUS);
+        }
         for (what, remedy) in expiry::admission_warnings(&cluster_dir, status) {
             report.add(Finding::warning("certificate chain", what, remedy));
         }
     }
+    let has_leader = statuses.iter().flatten().any(|it| status::leads(it) && it.cut_off_ms == 0);
     for status in &statuses {
         let found = match status {
             Ok(status) => problems(&cluster_dir, status),
             Err(error) => vec![Problem::new(
                 health::kind_of_error(error),
-                cures::fit(&cluster_dir, &error.to_string()),
+                cures::fit_error(&cluster_dir, error, has_leader),
             )],
         };
-        for problem in found {
+        for mut problem in found {
+            if let Some(newest) = newest {
+                problem.message = appliances::complete_cure(&cluster_dir, newest, &problem.message);
+            }
             report.add_problem(KEYS, problem, SEE_STATUS);
         }
     }
@@ -112,7 +122,7 @@ pub(crate) fn check_hsms(
     let leaving: Vec<_> =
         description.hsms.iter().filter(|hsm| hsm.leaving.is_some()).cloned().collect();
     let statuses = statuses.into_iter().chain(driver::statuses(&cluster_dir, &leaving));
-    let hsms = description.staying().into_iter().chain(leaving);
+    let hsms = staying.into_iter().chain(leaving);
     report.add_notes(status::problems_in(&cluster_dir, hsms.zip(statuses)));
     report.fit_remedies(&cluster_dir);
 }

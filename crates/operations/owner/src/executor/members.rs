@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
 use strongroom_planner::membership::describe;
-use strongroom_planner::{ApplianceStep, Observation, Target};
+use strongroom_planner::{ApplianceStep, Observation, StepEffect, Target};
 use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::directory::OwnerDir;
@@ -63,10 +63,10 @@ impl CommandExecutor<'_> {
         session: &OwnerSession,
         step: &ApplianceStep,
         state: &Observation,
-    ) -> Result {
+    ) -> Result<StepEffect> {
         let CommandEnvironment { appliances, progress, .. } = self.environment;
         let (dir, description) = (&session.dir, state.description());
-        match step {
+        let result = match step {
             ApplianceStep::Attest(location) => self.attest(dir, location, state),
             ApplianceStep::Claim { target, .. } => {
                 self.claim(session, state, target)?;
@@ -79,6 +79,9 @@ impl CommandExecutor<'_> {
             ApplianceStep::SetRules(rules) => {
                 appliance::set_rules(session, (state.appliance_rules(), rules), progress)
             }
+            ApplianceStep::CompareSettings(target) => {
+                return with_server(dir, target, |it| appliances.changes.compare(it, progress));
+            }
             ApplianceStep::StoreSettings(target) => {
                 with_server(dir, target, |it| appliances.changes.store(it, progress))
             }
@@ -87,7 +90,8 @@ impl CommandExecutor<'_> {
                 self.upgrade_lock.forget(&hsm_of(target));
                 wait_for_gateways(dir, description)
             }
-        }
+        };
+        result.map(|()| StepEffect::Changed)
     }
 
     /// The settings are checked here too, because nothing has changed yet.

@@ -96,6 +96,7 @@ impl<'a> CommandExecutor<'a> {
                 command,
                 has_kit: self.session.is_some(),
                 appliances: self.environment.appliances.to_request(),
+                has_settings: !self.environment.appliances.changes.is_empty(),
             },
             self.dir,
             self.environment.progress,
@@ -227,7 +228,7 @@ impl<'a> CommandExecutor<'a> {
                     self.environment,
                 );
             }
-            Step::Appliance(step) => self.run_appliance_step(session?, step, state)?,
+            Step::Appliance(step) => return self.run_appliance_step(session?, step, state),
             Step::Upgrade(step) => {
                 upgrade::run_step(step, (dir, description), &mut self.upgrade_lock, progress)?
             }

@@ -1,8 +1,11 @@
 //! What an appliance gets from its owner: its settings, and an identity in its certificate.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use strongroom_files::{from_hex, hex, pem};
 use strongroom_pki::Certificate;
+use strongroom_seal_providers::tpm::sha256;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
 /// The most certificates in [`ApplianceSettings::ca_certificates`]. A system's whole bundle fits.
@@ -87,6 +90,23 @@ impl ApplianceSettings {
         } else {
             return Ok(());
         })
+    }
+
+    /// The settings that members usually share, by the names of their options. It has no secret.
+    pub fn summary(&self) -> BTreeMap<String, String> {
+        let cas = match self.ca_certificates.as_bytes() {
+            [] => String::new(),
+            bytes => format!("SHA-256 {}…", hex(&sha256(bytes)[..8])),
+        };
+        let values = [
+            ("--backup-to", self.backup_to.clone()),
+            ("--aws-credentials-file", self.access_key.id.clone()),
+            ("--s3-region", self.region.clone()),
+            ("--s3-endpoint", self.endpoint.clone()),
+            ("--s3-ca-file", cas),
+            ("--time-server", self.time_servers.join(" ")),
+        ];
+        values.into_iter().map(|(option, value)| (option.to_owned(), value)).collect()
     }
 
     /// The value that stands for one of AWS's variables. With an access key, S3's client asks no metadata service.

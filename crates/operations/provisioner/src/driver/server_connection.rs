@@ -89,7 +89,7 @@ impl ServerConnection {
                 let reason: String = reason.chars().take(REASON_CHARS_MAX).collect();
                 let problem = format!(
                     "it says, without proof, that it is an appliance whose volume stays shut: {}. Undo that change \
-                     and reboot it, or give it a new disk and `strongroom replace` it",
+                     and reboot it, or replace it: see `appliance-locked` in the runbook",
                     escape::line(reason.trim().trim_end_matches('.'))
                 );
                 return Err(refused(RefusalKind::Seal, &problem));

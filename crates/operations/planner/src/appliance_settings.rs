@@ -1,0 +1,142 @@
+//! Changes of the appliances' settings: `appliance set`, and the options of a repeated command.
+
+use strongroom_description::{HsmDescription, ServerLocation};
+
+use crate::planner::{MapRefusal as _, Need, Planner};
+use crate::refusal::refuse;
+use crate::{ApplianceStep, Step, StepEffect, Target, UpgradeStep};
+
+impl Planner<'_> {
+    /// A member that works must not leave for one whose options keep it from making backups.
+    pub(crate) fn check_settings_of_successor(&self, new: &ServerLocation) -> Need {
+        if !self.request.has_settings {
+            return Ok(());
+        }
+        self.apply_settings(self.staying().find(|hsm| hsm.is_on(new)).as_slice())
+    }
+
+    /// The settings of a repeated command count for the servers that an earlier one has claimed.
+    pub(crate) fn apply_repeated_settings(&self) -> Need {
+        if !self.request.has_settings {
+            return Ok(());
+        }
+        let named = self.named_servers();
+        let earlier = self.staying().filter(|hsm| {
+            named.iter().any(|it| hsm.is_on(it)) && self.initial().server_of(hsm).is_some()
+        });
+        self.apply_settings(&earlier.collect::<Vec<_>>())
+    }
+
+    /// `appliance set`. Without `names`, it is for all appliances.
+    pub(crate) fn set_appliances(&self, names: &[String]) -> Need {
+        let (present, away): (Vec<_>, Vec<_>) = (self.named_appliances(names)?.into_iter())
+            .partition(|hsm| self.initial().server_of(hsm).is_some());
+        if self.request.has_settings {
+            self.lock_settings()?;
+        }
+        self.apply_settings(&present)?;
+        if !away.is_empty() {
+            let failures = self.initial().failure_lines(away);
+            refuse!(ServerUnavailable, "repeat this command when these servers respond{failures}");
+        }
+        if self.request.has_settings && names.is_empty() {
+            self.check_none_has_joined()?;
+        }
+        Ok(())
+    }
+
+    /// A server that another command has claimed meanwhile may have inherited the old settings.
+    fn check_none_has_joined(&self) -> Need {
+        let members = &self.leader()?.status.members;
+        let known = self.initial().description();
+        let joined = members.iter().filter(|it| known.hsm(&it.hsm_id).is_err()).map(|it| &it.name);
+        // This command has changed the directory's own servers, also those that are yet to join.
+        let joining = self.state.unfinished().iter().flat_map(|it| it.not_joined(members));
+        let joining = joining.map(|it| &it.name).filter(|name| known.find_hsm(name).is_none());
+        if let Some(name) = joined.chain(joining).next() {
+            refuse!(
+                JoinUnfinished,
+                "another command adds or has added {name}, which may have the old settings. Repeat this command when \
+                 `strongroom status{}` shows it as a member",
+                self.option()
+            );
+        }
+        Ok(())
+    }
+
+    fn named_appliances(&self, names: &[String]) -> Need<Vec<&HsmDescription>> {
+        // Without a leader, nobody can tell what a silent server is.
+        let is_appliance = |hsm: &&HsmDescription| {
+            self.initial().appliance(&hsm.hsm_id).is_some()
+                || (self.initial().leader().is_none() && self.initial().server_of(hsm).is_none())
+        };
+        let mut hsms: Vec<_> =
+            self.staying().filter(|it| names.is_empty() && is_appliance(it)).collect();
+        for name in names {
+            match self.description().find_hsm(name).filter(is_appliance) {
+                Some(hsm) if hsms.iter().any(|it| it.hsm_id == hsm.hsm_id) => {}
+                Some(hsm) => hsms.push(hsm),
+                None => refuse!(
+                    UnknownServer,
+                    "the cluster has no appliance {name}: `strongroom status{}` lists its servers",
+                    self.option()
+                ),
+            }
+        }
+        if hsms.is_empty() {
+            refuse!(
+                InvalidRequest,
+                "the cluster has no appliance: change each server's own options"
+            );
+        }
+        Ok(hsms)
+    }
+
+    /// Keeps other commands from changing a server between this one's first comparison and its end.
+    fn lock_settings(&self) -> Need {
+        let away = self.staying().filter(|hsm| self.initial().server_of(hsm).is_none());
+        let failures = self.initial().failure_lines(away);
+        if !failures.is_empty() {
+            refuse!(
+                ServerUnavailable,
+                "no setting was changed, because all servers must respond first. `strongroom status{}` names the cure{failures}",
+                self.option()
+            );
+        }
+        let lock = self.once(Step::Upgrade(UpgradeStep::Lock { restarts: 0 }));
+        lock.map(drop).reword(|problem| format!("no setting was changed: {problem}"))
+    }
+
+    /// Finishes one member before the next one gets the settings, so that wrong ones reach only the first. A member gets
+    /// them only when it may be restarted.
+    fn apply_settings(&self, hsms: &[&HsmDescription]) -> Need {
+        let targets = Target::all(hsms.iter().copied());
+        let running: Vec<_> = self.staying().filter(|it| self.state.status(it).is_some()).collect();
+        for (restarts, (hsm, target)) in hsms.iter().zip(targets).enumerate() {
+            let comparison = Step::Appliance(ApplianceStep::CompareSettings(target.clone()));
+            // A dry run assumes that options change something.
+            let differs =
+                self.once(comparison)? == StepEffect::Changed && self.request.has_settings;
+            let store = Step::Appliance(ApplianceStep::StoreSettings(target.clone()));
+            let restart = Step::Appliance(ApplianceStep::Restart(target));
+            if !self.history.has_tried(|it| *it == store || *it == restart) {
+                let server = self.state.server_of(hsm);
+                if !differs && server.is_some_and(|it| !it.info.has_pending_settings) {
+                    continue;
+                }
+                let ready = self.await_ready(&running);
+                ready.and_then(|()| self.prepare_restart(&hsm.hsm_id, restarts)).reword(|problem| {
+                    format!(
+                        "the change of settings has stopped before {}: {problem}\nRepeat this command to finish it.",
+                        hsm.whereabouts()
+                    )
+                })?;
+            }
+            if differs {
+                self.once(store)?;
+            }
+            self.once(restart)?;
+        }
+        Ok(())
+    }
+}
