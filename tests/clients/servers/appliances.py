@@ -285,7 +285,8 @@ with case("appliance set does not succeed beside an add that may inherit the old
     shutil.copytree("moved", "moved-adding")
     adding = ["--dir", "moved-adding", *OWNER]
     killed_at(f"{d} claimed", "add", d, *adding, *claim_options(d))
-    refused(f"{d}, which may have the old settings", "appliance", "set", "--dir", "moved", *KIT, "--backup-to", "s3://site/later")
+    refused(f"adds or has added {d}", "appliance", "set", "--dir", "moved", *KIT, "--backup-to", "s3://site/refused")
+    assert not any("refused" in (it.dir / "appliance.json").read_text() for it in [a, b, c])
     strongroom("add", d, *adding, *claim_options(d))
     strongroom("leave", d, "--dir", "moved-adding", *KIT)
 

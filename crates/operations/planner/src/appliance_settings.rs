@@ -34,19 +34,24 @@ impl Planner<'_> {
         if self.request.has_settings {
             self.lock_settings()?;
         }
+        let changes_all = self.request.has_settings && names.is_empty();
+        let is_store = |it: &Step| matches!(it, Step::Appliance(ApplianceStep::StoreSettings(_)));
+        if changes_all && !self.history.has_tried(is_store) {
+            self.check_none_has_joined("no setting was changed, because")?;
+        }
         self.apply_settings(&present)?;
         if !away.is_empty() {
             let failures = self.initial().failure_lines(away);
             refuse!(ServerUnavailable, "repeat this command when these servers respond{failures}");
         }
-        if self.request.has_settings && names.is_empty() {
-            self.check_none_has_joined()?;
+        if changes_all {
+            self.check_none_has_joined("the earlier members have the new settings, but")?;
         }
         Ok(())
     }
 
     /// A server that another command has claimed meanwhile may have inherited the old settings.
-    fn check_none_has_joined(&self) -> Need {
+    fn check_none_has_joined(&self, beginning: &str) -> Need {
         let members = &self.leader()?.status.members;
         let known = self.initial().description();
         let joined = members.iter().filter(|it| known.hsm(&it.hsm_id).is_err()).map(|it| &it.name);
@@ -56,8 +61,8 @@ impl Planner<'_> {
         if let Some(name) = joined.chain(joining).next() {
             refuse!(
                 JoinUnfinished,
-                "another command adds or has added {name}, which may have the old settings. Repeat this command when \
-                 `strongroom status{}` shows it as a member",
+                "{beginning} another command adds or has added {name}. Finish that command or give it up, as \
+                 `strongroom status{}` says, and then repeat this one",
                 self.option()
             );
         }
