@@ -5,7 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use strongroom_tests::{P256, Program, Region, Site, TlsServer, free_port, manual_blocks, program};
+use strongroom_tests::{
+    P256, Program, Region, Site, TlsServer, free_port, manual_blocks, program, wait_until,
+};
 
 /// PostgreSQL's user: never root.
 const DATABASE_USER: &str = "postgres";
@@ -215,6 +217,8 @@ fn postgresql(site: &Site) {
     // It prints nothing of an error but the reason.
     site.region.strongroom("down").ok();
     ask().fails();
+    // The client gets the alert before the server writes its log.
+    wait_until("PostgreSQL logs a refused connection", || log().contains("could not accept SSL"));
     let output = log();
     assert!(output.contains("could not accept SSL connection: no HSM answers"), "{output}");
     site.region.start();
