@@ -12,23 +12,28 @@ mod disk;
 mod fixed;
 mod hsm;
 mod input;
+pub mod minimised;
 mod mutate;
 mod targets;
 
 pub use mutate::Mutator;
 pub use targets::{TARGETS, Target};
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// A target's corpus: its seeds, and the cases of `fuzz/corpus/NAME` that once failed or that libFuzzer found worth
-/// keeping, in the order of their names.
+fn corpus_dir() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus")
+}
+
+/// A target's corpus: its seeds, and the cases of `fuzz/corpus/NAME` that once failed, in the order of their names.
+/// What libFuzzer has found is in [`minimised`].
 ///
 /// # Panics
 /// If a stored case can't be read.
 #[must_use]
 pub fn corpus(target: &Target) -> Vec<Vec<u8>> {
     let mut cases = (target.seeds)();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target.name);
+    let folder = corpus_dir().join(target.name);
     if let Ok(entries) = std::fs::read_dir(folder) {
         let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
         paths.sort();

@@ -1,5 +1,6 @@
 //! `strongroom-fuzz [--seconds N] [--seed N] [TARGET…]`: mutates each target's corpus for N seconds.
-//! `strongroom-fuzz --write-seeds FOLDER`: writes every corpus out, for libFuzzer.
+//! `strongroom-fuzz --unpack DIR`: writes each target's cases to `DIR/seeds/TARGET` and `DIR/minimised/TARGET`.
+//! `strongroom-fuzz --pack DIR TARGET`: stores the files of `DIR` as that target's minimised corpus.
 //!
 //! A case that panics is kept in `fuzz/artifacts/TARGET` before the process ends, so that it can be
 //! replayed, minimised and added to the corpus.
@@ -10,8 +11,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{fs, io};
 
-use strongroom_fuzz::{Mutator, TARGETS, Target, corpus};
+use strongroom_fuzz::{Mutator, TARGETS, Target, corpus, minimised};
 
 fn main() -> ExitCode {
     let mut seconds = 60;
@@ -24,9 +26,15 @@ fn main() -> ExitCode {
         match argument.as_str() {
             "--seconds" => seconds = number().unwrap_or(seconds),
             "--seed" => seed = number().unwrap_or(seed),
-            "--write-seeds" => {
-                let folder = arguments.next().unwrap_or_else(|| "seeds".into());
-                return write_seeds(Path::new(&folder));
+            "--unpack" | "--pack" => {
+                let directory = arguments.next().unwrap_or_default();
+                let result = match argument.as_str() {
+                    "--pack" => pack(directory.as_ref(), &arguments.next().unwrap_or_default()),
+                    _ => unpack(directory.as_ref()),
+                };
+                let Err(e) = result else { return ExitCode::SUCCESS };
+                eprintln!("{argument} {directory}: {e}");
+                return ExitCode::FAILURE;
             }
             _ => names.push(argument),
         }
@@ -64,27 +72,30 @@ fn fuzz(target: &Target, time: Duration, seed: u64) -> Result<(), String> {
     Ok(())
 }
 
-fn write_seeds(folder: &Path) -> ExitCode {
+fn unpack(directory: &Path) -> io::Result<()> {
     for target in TARGETS {
-        let folder = folder.join(target.name);
-        let written = std::fs::create_dir_all(&folder).and_then(|()| {
-            corpus(target)
-                .iter()
-                .enumerate()
-                .try_for_each(|(n, seed)| std::fs::write(folder.join(format!("{n:03}")), seed))
-        });
-        if let Err(e) = written {
-            eprintln!("{}: {e}", folder.display());
-            return ExitCode::FAILURE;
+        for (kind, cases) in [("seeds", corpus(target)), ("minimised", minimised::read(target)?)] {
+            let directory = directory.join(kind).join(target.name);
+            fs::create_dir_all(&directory)?;
+            for (number, case) in cases.iter().enumerate() {
+                fs::write(directory.join(format!("{number:04}")), case)?;
+            }
         }
     }
-    ExitCode::SUCCESS
+    Ok(())
+}
+
+fn pack(directory: &Path, name: &str) -> io::Result<()> {
+    let target = TARGETS.iter().find(|it| it.name == name);
+    let target = target.ok_or_else(|| io::Error::other(format!("there is no target {name:?}")))?;
+    let cases = fs::read_dir(directory)?.map(|entry| fs::read(entry?.path()));
+    minimised::write(target, cases.collect::<io::Result<_>>()?)
 }
 
 fn keep(target: &Target, case: &[u8]) -> String {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("artifacts").join(target.name);
     let path = folder.join("case");
-    match std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(&path, case)) {
+    match fs::create_dir_all(&folder).and_then(|()| fs::write(&path, case)) {
         Ok(()) => path.display().to_string(),
         Err(e) => format!("{case:02x?} ({e})"),
     }

@@ -11,6 +11,7 @@ mod debian;
 mod dependencies;
 mod dist;
 mod docs;
+mod fuzz;
 mod java;
 mod map;
 mod operator;
@@ -68,9 +69,10 @@ cargo xtask COMMAND
                      ratios against a release, in paired rounds; fails if a row is slower
   bench console      the console's answer times with 28 HSMs and 1,000 backups
   bench lambda       the layer's first signature after a start and after a pause; needs root
-  fuzz [--seconds N] [--blind] [TARGET…]
+  fuzz [--seconds N] [--blind | --keep] [TARGET…]
                      fuzz every decoder for N seconds (default 60), guided by coverage where a C++
-                     compiler is there
+                     compiler is there; --keep stores the minimised corpus
+  fuzz coverage      the share of each parser's lines that the corpus reaches
   fuzz model         a million random calls of the PKCS#11 module, held against a reference model
   sim [--seeds N] [--from S] [--scenario NAME] [--mutants]
                      simulate the cluster from N seeds, on all cores; --mutants breaks each thing on
@@ -101,7 +103,7 @@ fn main() -> ExitCode {
         "verify" => verify::verify(rest),
         "fix" => verify::fix(),
         "bench" => suites::bench(rest),
-        "fuzz" => suites::fuzz(rest),
+        "fuzz" => fuzz::fuzz(rest),
         "operator" => operator::operator(rest),
         "sim" => sim::sim(rest),
         supervisor::COMMAND => supervisor::supervise(rest),

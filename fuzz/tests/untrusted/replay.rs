@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-use strongroom_fuzz::{Mutator, TARGETS, Target, corpus};
+use strongroom_fuzz::{Mutator, TARGETS, Target, corpus, minimised};
 
 const SEED: u64 = 20_261_124;
 
@@ -28,6 +28,10 @@ fn replay(target: &Target) {
     let (accepted, all) = (accepted.count(), seeds.len());
     println!("{}: {accepted} of {all} seeds accepted", target.name);
     assert!(accepted > 0, "{} looks at nothing but refusals", target.name);
+    for (number, case) in minimised::read(target).unwrap().iter().enumerate() {
+        println!("{} minimised case {number}", target.name);
+        (target.run)(case);
+    }
     let bytes: Vec<&[u8]> = seeds.iter().map(Vec::as_slice).collect();
     let mut mutator = Mutator::new(SEED);
     let is_full = std::env::var("STRONGROOM_FULL").is_ok_and(|value| value == "1");

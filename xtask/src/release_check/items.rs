@@ -150,6 +150,7 @@ fn commands() -> Result<Vec<Item>> {
         let command = format!("operator --steps 10 --seed {}", seeds.join(" "));
         add(&name, &command, CpuUsage::AllCores, &[Root, LastRelease]);
     }
+    add("fuzz::coverage", "fuzz coverage", CpuUsage::AllCores, &[CxxCompiler, Micromamba]);
     add("fuzz::model", "fuzz model", CpuUsage::AllCores, &[]);
     for target in quoted_after("\"", "fuzz/src/targets/mod.rs")? {
         let command = format!("fuzz --seconds 600 {target}");
