@@ -139,3 +139,26 @@ fn curve_point(public_key: &[u8]) -> Option<(&'static dyn VerificationAlgorithm,
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use aws_lc_rs::encoding::AsDer;
+    use aws_lc_rs::rand::SystemRandom;
+    use aws_lc_rs::signature::{
+        ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair,
+        KeyPair as _,
+    };
+
+    use super::*;
+
+    #[test]
+    fn p256_and_p384_keys_sign_requests() {
+        for algorithm in [&ECDSA_P256_SHA256_FIXED_SIGNING, &ECDSA_P384_SHA384_FIXED_SIGNING] {
+            let key = EcdsaKeyPair::generate(algorithm).expect("a key");
+            let public_key = key.public_key().as_der().expect("DER");
+            let signature = key.sign(&SystemRandom::new(), b"message").expect("signed");
+            assert!(is_signed(public_key.as_ref(), b"message", signature.as_ref()));
+            assert!(!is_signed(public_key.as_ref(), b"another", signature.as_ref()));
+        }
+    }
+}

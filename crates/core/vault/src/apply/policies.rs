@@ -219,6 +219,13 @@ mod tests {
     }
 
     #[test]
+    fn recovery_key_may_have_the_maximum_length() {
+        let mut vault = TestVault::cluster(1);
+        let (admin, keys) = (vault.admin(), vec![vec![1; RECOVERY_KEY_BYTES_MAX]]);
+        vault.must(admin, Command::SetRecoveryKeys { keys, threshold: 1 });
+    }
+
+    #[test]
     fn the_cut_off_policy_is_an_hour_until_an_admin_says_otherwise() {
         let mut vault = TestVault::cluster(1);
         assert_eq!(vault.state.cut_off_seconds(), CUT_OFF_SECONDS_DEFAULT);

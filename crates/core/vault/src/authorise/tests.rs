@@ -3,9 +3,10 @@
 use cryptoki_sys::*;
 
 use super::*;
-use crate::attributes::{Attribute, encode_template};
+use crate::attributes::{Attribute, AttributeValue, encode_template};
 use crate::testing::{TestVault, aes, aes_with, ckr, public_key};
-use crate::{Command, Handle};
+use crate::trust::{LoginBinding, TrustChange, VerifiedBinding};
+use crate::{Command, Handle, LEVEL, Outcome};
 
 const CLOUDHSM: Personality = Personality::CloudHsm;
 const TOKEN: Personality = Personality::Token;
@@ -159,4 +160,37 @@ fn a_wrap_template_keeps_other_keys_in() {
     assert_eq!(wrap(&with(&[])), CKR_OK);
     let session_keys = with(&[Attribute::boolean(CKA_TOKEN, false)]);
     assert_eq!(wrap(&session_keys), CKR_KEY_HANDLE_INVALID);
+}
+
+#[test]
+fn login_by_key_cannot_change_its_password() {
+    let mut vault = TestVault::cloudhsm();
+    let (alice, admin) = (vault.crypto_user("alice"), vault.admin());
+    vault.must(Actor::System, Command::RaiseLevel { level: LEVEL });
+    let user = vault.user_of(alice);
+    let binding = LoginBinding { user: user.0, public_key: vec![1], ..LoginBinding::default() };
+    vault.must(admin, Command::ChangeTrust { change: Box::new(TrustChange::AddBinding(binding)) });
+    let verified = VerifiedBinding { binding: vault.state.applied().0, ..Default::default() };
+    let (client_key, token_subject) = ([1; 32], String::new());
+    let open = Command::OpenWorkloadLogin { verified, client_key, adopted: None, token_subject };
+    let Outcome::LoginOpened(login) = vault.must(Actor::Anonymous, open) else { unreachable!() };
+    let change = Action::ChangePassword(vault.state.user(user).expect("alice"));
+    assert_eq!(ask(&vault, Actor::Login(login), change), CKR_ACTION_PROHIBITED);
+    assert_eq!(ask(&vault, alice, change), CKR_OK);
+}
+
+#[test]
+fn only_the_owner_reads_a_keys_value() {
+    let mut vault = TestVault::cloudhsm();
+    let (alice, admin) = (vault.crypto_user("alice"), vault.admin());
+    let handle = vault.object(alice, aes(CLOUDHSM));
+    let mut key = object(&vault, handle).clone();
+    key.meta.flags.set(AttributeFlags::SENSITIVE, false);
+    let [owner, admin] = [alice, admin].map(|it| vault.state.principal(it).expect("a login"));
+    assert_eq!(vault.state.read(&owner, &key, CKA_VALUE), AttributeValue::Body);
+    assert_eq!(vault.state.read(&admin, &key, CKA_VALUE), AttributeValue::Sensitive);
+    // A search must not confirm a guess either.
+    let guess = Attribute::new(CKA_VALUE, [0; 32]);
+    assert_eq!(vault.state.matches(&owner, &key, &guess), None);
+    assert_eq!(vault.state.matches(&admin, &key, &guess), Some(false));
 }

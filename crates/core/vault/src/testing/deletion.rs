@@ -5,12 +5,19 @@ use cryptoki_sys::*;
 use super::rules::rotate;
 use super::users::TestUsers;
 use super::{TestVault, aes, ckr, verifier};
-use crate::clock::TICK_MS_MAX;
+use crate::attributes::Attribute;
+use crate::clock::{ClusterTime, TICK_MS_MAX};
+use crate::deletion::{DeletedKey, RetentionPeriod};
 use crate::lifecycle::{LifecycleCommand, NewOwner};
-use crate::limits::{DELETED_KEYS_PER_OWNER_MAX, USERS_MAX};
+use crate::limits::{
+    DELETED_BYTES_PER_OWNER_MAX, DELETED_KEYS_PER_OWNER_MAX, KEEP_DELETED_SECONDS_MAX,
+    LISTED_BINDINGS_MAX, USER_RECORD_VALUE_BYTES_MAX, USERS_MAX,
+};
 use crate::quorum::Service;
 use crate::rescue::{KeySelection, RescueStatus};
-use crate::rules::RulesChange;
+use crate::rules::{CKA_TAG, RulesChange};
+use crate::trust::{LoginBinding, TrustChange};
+use crate::user_records::{RecordTransaction, RecordWrite, UserRecordContent};
 use crate::{
     Actor, Command, Handle, LogIndex, ObjectMetadata, ObjectSet, Personality, Role, State,
 };
@@ -45,7 +52,7 @@ fn undelete(key: Handle) -> Command {
     LifecycleCommand::Undelete { keys: vec![key], allow_duplicates: false }.into()
 }
 
-fn transfer(key: Handle, name: &str, allow_duplicates: bool) -> Command {
+pub(super) fn transfer(key: Handle, name: &str, allow_duplicates: bool) -> Command {
     let to = NewOwner { name: name.to_owned(), approvals: Vec::new(), allow_duplicates };
     LifecycleCommand::Transfer { keys: vec![key], to }.into()
 }
@@ -95,6 +102,127 @@ fn deletion_under_a_wrong_clock_ends_after_its_correction() {
     deleted_key(&mut vault, alice);
     assert_eq!(expire_at(&mut vault, start_ms, 0), 1);
     assert_eq!(expire_at(&mut vault, start_ms + KEEP_MS, KEEP_MS), 0);
+}
+
+#[test]
+fn period_is_at_most_90_days() {
+    let (mut vault, admin, _) = vault();
+    keep_for(&mut vault, admin, KEEP_DELETED_SECONDS_MAX);
+    let longer = LifecycleCommand::SetDeletionPolicy { keep_seconds: KEEP_DELETED_SECONDS_MAX + 1 };
+    assert_eq!(ckr(vault.apply(admin, longer.into())), CKR_ARGUMENTS_BAD);
+}
+
+#[test]
+fn end_of_a_period_is_shown_by_the_later_clock() {
+    let at = |wall_ms, running_ms| ClusterTime { wall_ms, running_ms };
+    let period = RetentionPeriod::new(at(1000, 0), 100);
+    assert_eq!(period.until_ms(at(1010, 50)), 1100);
+    assert_eq!(period.until_ms(at(1050, 10)), 1140);
+}
+
+#[test]
+fn lost_entries_restart_the_period() {
+    let (mut vault, _, alice) = vault();
+    let start_ms = vault.time_ms;
+    deleted_key(&mut vault, alice);
+    assert_eq!(expire_at(&mut vault, start_ms + KEEP_MS - 1, KEEP_MS - 1), 1);
+    vault.must(Actor::System, Command::AcceptLoss);
+    assert_eq!(expire_at(&mut vault, start_ms + KEEP_MS, KEEP_MS), 1);
+}
+
+#[test]
+fn expiry_is_due_for_a_key_without_a_deleted_user() {
+    let (mut vault, _, alice) = vault();
+    deleted_key(&mut vault, alice);
+    let now = vault.state.now();
+    assert!(!vault.state.has_expired_deletions(now));
+    assert!(vault.state.has_expired_deletions(RetentionPeriod::new(now, KEEP_MS).ends));
+}
+
+#[test]
+fn deleted_key_matches_by_all_attributes_and_tags() {
+    let (mut vault, _, alice) = vault();
+    let handle = vault.object(alice, labelled("pay"));
+    let tags = [("env".to_owned(), "test".to_owned())].into();
+    let change = Box::new(RulesChange { tags, ..RulesChange::default() });
+    vault.must(alice, Command::SetRules { handle, change });
+    vault.must(alice, Command::DestroyObject { handle });
+    let key = vault.state.deleted.get(handle).expect("kept");
+    for (label, tag, expected) in
+        [("pay", "env=test", true), ("pay", "env=prod", false), ("other", "env=test", false)]
+    {
+        let template = [Attribute::new(CKA_LABEL, label), Attribute::new(CKA_TAG, tag)];
+        assert_eq!(key.matches(&template), Some(expected), "{label} {tag}");
+    }
+    assert_eq!(key.matches(&[Attribute::new(CKA_LABEL, "other")]), Some(false));
+}
+
+#[test]
+fn stored_objects_are_the_live_and_the_deleted_by_handle() {
+    let (mut vault, _, alice) = vault();
+    let handles = ["a", "b", "c"].map(|label| vault.object(alice, labelled(label)));
+    vault.must(alice, Command::DestroyObject { handle: handles[1] });
+    let stored = vault.state.stored_objects_after(Handle(0)).map(|it| it.handle);
+    assert_eq!(Vec::from_iter(stored), handles);
+    assert_eq!(vault.state.stored_object_count(), 3);
+}
+
+/// Writes a record without keys, and deletes it.
+fn delete_record(vault: &mut TestVault, owner: Actor, name: &str, value_bytes: usize) {
+    let content = UserRecordContent { value: vec![7; value_bytes], ..Default::default() };
+    let puts = vec![RecordWrite { name: name.to_owned(), content, ..RecordWrite::default() }];
+    for transaction in [
+        RecordTransaction { puts, ..Default::default() },
+        RecordTransaction { deletes: vec![name.to_owned()], ..Default::default() },
+    ] {
+        vault.must(owner, Command::WriteRecords { transaction });
+    }
+}
+
+#[test]
+fn only_an_objects_record_is_kept_and_only_under_the_policy() {
+    let (mut vault, admin, alice) = vault();
+    delete_record(&mut vault, alice, "alias/pay", 1);
+    delete_record(&mut vault, alice, "object/kept", 1);
+    keep_for(&mut vault, admin, 0);
+    delete_record(&mut vault, alice, "object/gone", 1);
+    let kept = Vec::from_iter(vault.state.deleted.iter());
+    let is_named = |it: &DeletedKey| it.matches(&[Attribute::new(CKA_LABEL, "object/kept")]);
+    assert_eq!(Vec::from_iter(kept.into_iter().map(is_named)), [Some(true)]);
+}
+
+#[test]
+fn owners_deleted_bytes_are_bounded() {
+    let (mut vault, _, alice) = vault();
+    // Each is stored with a little more than its value, so the last one is too many.
+    let count = DELETED_BYTES_PER_OWNER_MAX / USER_RECORD_VALUE_BYTES_MAX;
+    for _ in 0..count {
+        assert_eq!(vault.state.displaced_key_count(), 0);
+        delete_record(&mut vault, alice, "object/large", USER_RECORD_VALUE_BYTES_MAX);
+    }
+    assert_eq!(
+        (vault.state.deleted_key_count(), vault.state.displaced_key_count()),
+        (count - 1, 1)
+    );
+}
+
+#[test]
+fn deleted_user_lists_its_bindings_and_counts_the_rest() {
+    for (count, rest) in
+        [(LISTED_BINDINGS_MAX, None), (LISTED_BINDINGS_MAX + 1, Some("and 1 more"))]
+    {
+        let (mut vault, admin, alice) = vault();
+        for number in 0..count {
+            let (user, public_key) = (vault.user_of(alice).0, number.to_be_bytes().to_vec());
+            let binding = LoginBinding { user, public_key, ..LoginBinding::default() };
+            let change = Box::new(TrustChange::AddBinding(binding));
+            vault.must(admin, Command::ChangeTrust { change });
+        }
+        log_out(&mut vault, alice);
+        vault.must(admin, delete_user("alice"));
+        let user = vault.state.deleted_user("alice", Role::CryptoUser).expect("kept");
+        assert_eq!(user.bindings.get(LISTED_BINDINGS_MAX).map(String::as_str), rest);
+    }
 }
 
 #[test]
@@ -200,6 +328,31 @@ fn transfer_takes_all_versions_and_reports_a_clash() {
     vault.must(alice, transfer(second, "bob", true));
     assert_eq!(vault.state.objects.owned_by(vault.user_of(bob)), 3);
     vault.check();
+}
+
+#[test]
+fn transfer_notes_only_its_two_parties() {
+    let (mut vault, _, alice) = vault();
+    let (bob, carol) = (vault.crypto_user("bob"), vault.crypto_user("carol"));
+    let key = vault.object(alice, labelled("pay"));
+    vault.must(alice, transfer(key, "bob", false));
+    let is_party = |user| vault.state.is_transfer_party(vault.user_of(user));
+    assert_eq!([alice, bob, carol].map(is_party), [true, true, false]);
+}
+
+#[test]
+fn transfer_needs_and_spends_a_token_of_the_keys_quorum() {
+    let mut users = TestUsers::new();
+    let key = users.shared;
+    users.vault.must(Actor::System, Command::RaiseLevel { level: crate::LEVEL });
+    let mut transfer_with = |approvers| {
+        let approvals = vec![users.approval("alice", (Service::KeyManagement, key), approvers)];
+        let to = NewOwner { name: "mallory".to_owned(), approvals, allow_duplicates: true };
+        ckr(users.apply("alice", LifecycleCommand::Transfer { keys: vec![key], to }.into()))
+    };
+    assert_eq!(transfer_with(&["bob"]), CKR_KEY_FUNCTION_NOT_PERMITTED);
+    assert_eq!(transfer_with(&["bob", "carol"]), CKR_OK);
+    assert_eq!(users.vault.state.quorum_tokens().count(), 0);
 }
 
 /// Brings all that `backup` has under this label into the vault. Returns the notes.

@@ -1,5 +1,6 @@
 //! Shared test code: a vault with its store, driven by value; and the tests that look at the whole of it.
 
+mod approvers;
 mod deletion;
 pub(crate) mod generate;
 pub(crate) mod members;

@@ -1,12 +1,18 @@
 //! Quorum values, tokens, and registered keys.
 
-use cryptoki_sys::{CKR_ARGUMENTS_BAD, CKR_SIGNATURE_INVALID};
+use cryptoki_sys::*;
 
-use super::users::{TestUsers, key, sign, spki};
-use super::{TestVault, ckr, create_user, verifier};
+use super::users::{TestUsers, key, sign, signed, spki};
+use super::{TestVault, aes, ckr, create_user, public_key, verifier};
+use crate::attributes::bip32::CKK_BIP32;
+use crate::level::{HAS_QUORUM_REQUESTS, KEEPS_DELETED_KEYS, REPLICATION_HAS_QUORUM};
 use crate::limits::QUORUM_TOKENS_MAX;
-use crate::quorum::{Service, SignerChange, SignerKey, TOKEN_MS_MAX, TokenTimeouts};
-use crate::{Command, Handle, Outcome, Role};
+use crate::quorum::{Service, SignerChange, SignerKey, TOKEN_MS_MAX, TokenTimeouts, seconds_of};
+use crate::rules::RulesChange;
+use crate::{
+    Actor, AttributeFlags, Command, Handle, KeyPermissions, ObjectMetadata, Outcome, Personality,
+    Role,
+};
 
 fn value(service: Service, value: u32) -> Command {
     Command::SetQuorumValue { service, value }
@@ -38,7 +44,7 @@ fn admins_whom_a_quorum_needs_stay() {
     let mut delete = |name: &str| {
         let approval = fixture.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
         let (name, role) = (name.to_owned(), Role::Admin);
-        let crate::Actor::Login(login) = fixture.actor(&name) else { unreachable!() };
+        let Actor::Login(login) = fixture.actor(&name) else { unreachable!() };
         fixture.apply(&name, Command::CloseLogins { logins: vec![login] }).expect("logged out");
         fixture.approved("admin", approval, Command::DeleteUser { name, role })
     };
@@ -61,7 +67,7 @@ fn a_token_holds_for_ten_minutes_and_its_login() {
     assert_eq!(tokens(&fixture), 4, "as many as one likes for keys");
     fixture.apply("bob", Command::DeleteTokens { all: false }).expect("none of his");
     assert_eq!(tokens(&fixture), 4);
-    let crate::Actor::Login(login) = fixture.actor("alice") else { unreachable!() };
+    let Actor::Login(login) = fixture.actor("alice") else { unreachable!() };
     fixture.apply("alice", Command::CloseLogins { logins: vec![login] }).expect("logged out");
     assert_eq!(tokens(&fixture), 2);
     fixture.vault.time_ms += TOKEN_MS_MAX;
@@ -225,6 +231,7 @@ fn only_the_first_admin_enforces_mtls_and_nobody_locks_all_out() {
     vault.must(admin, enforce(false));
     vault.must(ada, deregister(2));
     assert_eq!(vault.must(ada, register("three")), Outcome::TrustAnchorRegistered(3));
+    assert_eq!(Vec::from_iter(vault.state.trust_anchors()), [(3, "three")]);
     let alice = vault.crypto_user("alice");
     vault.apply(alice, register("hers")).expect_err("a crypto user");
     vault.check();
@@ -236,10 +243,110 @@ fn the_audit_policy_needs_the_clusters_quorum_from_level_one_on() {
     let set = |policy| Command::SetAuditPolicy { policy };
     let mut fixture = TestUsers::new();
     fixture.apply("admin", set(Counted)).expect("as version 0.1.0 applies it");
-    fixture.vault.must(crate::Actor::System, Command::RaiseLevel { level: 1 });
+    fixture.vault.must(Actor::System, Command::RaiseLevel { level: 1 });
     assert_eq!(fixture.apply("admin", set(Each)), Err(Service::Cluster.lacking()));
     assert_eq!(fixture.vault.state.audit_policy(), Counted);
     let approval = fixture.approval("admin", (Service::Cluster, Handle(0)), &["admin", "ada"]);
     fixture.approved("admin", approval, set(Each)).expect("approved");
     assert_eq!(fixture.vault.state.audit_policy(), Each);
+}
+
+#[test]
+fn replication_needs_the_user_quorum_from_level_three_on() {
+    let mut fixture = TestUsers::new();
+    let alice = fixture.actor("alice");
+    for (level, code) in
+        [(REPLICATION_HAS_QUORUM - 1, CKR_OK), (REPLICATION_HAS_QUORUM, CKR_ACTION_PROHIBITED)]
+    {
+        fixture.vault.must(Actor::System, Command::RaiseLevel { level });
+        let creation = fixture.vault.creation(alice, aes(Personality::CloudHsm));
+        let Command::CreateObjects { mut objects } = creation else { unreachable!() };
+        let (object, access, rules) =
+            (objects.remove(0), KeyPermissions::default(), Box::default());
+        let insert = Command::InsertObject { object, access, rules };
+        assert_eq!(ckr(fixture.apply("admin", insert)), code, "level {level}");
+    }
+}
+
+#[test]
+fn admin_gets_a_key_management_token_from_level_four_on() {
+    let mut fixture = TestUsers::new();
+    let (service, key) = (Service::KeyManagement, fixture.shared);
+    for (level, code) in
+        [(KEEPS_DELETED_KEYS - 1, CKR_ACTION_PROHIBITED), (KEEPS_DELETED_KEYS, CKR_OK)]
+    {
+        fixture.vault.must(Actor::System, Command::RaiseLevel { level });
+        let generate = Command::GenerateToken { service, key, nonce: [1; 16] };
+        assert_eq!(ckr(fixture.apply("admin", generate)), code, "level {level}");
+    }
+}
+
+#[test]
+fn hidden_wallet_ancestor_takes_a_use_from_level_four_on() {
+    let mut vault = TestVault::cloudhsm();
+    let (alice, bob) = (vault.crypto_user("alice"), vault.crypto_user("bob"));
+    let handle = vault.object(alice, aes(Personality::CloudHsm));
+    let change = Box::new(RulesChange { uses_max: Some(1), ..RulesChange::default() });
+    vault.must(alice, Command::SetRules { handle, change });
+    vault.must(Actor::System, Command::RaiseLevel { level: HAS_QUORUM_REQUESTS - 1 });
+    let mut child = ObjectMetadata {
+        class: CKO_PRIVATE_KEY,
+        key_type: Some(CKK_BIP32),
+        ..public_key(AttributeFlags::PRIVATE)
+    };
+    let parent = vault.state.object(handle).expect("there");
+    vault.state.record_ancestors(parent, &[], &mut child).expect("no quorum");
+    vault.object(alice, child);
+    let use_key = Command::UseKey { handle, service: Service::KeyUsage };
+    assert_eq!(ckr(vault.apply(bob, use_key.clone())), CKR_OBJECT_HANDLE_INVALID);
+    vault.must(Actor::System, Command::RaiseLevel { level: HAS_QUORUM_REQUESTS });
+    vault.must(bob, use_key);
+}
+
+#[test]
+fn change_of_a_key_by_the_so_takes_no_approval() {
+    let (mut vault, so, _) = TestVault::token();
+    let handle = vault.object(so, public_key(AttributeFlags::VERIFY));
+    let command = Box::new(Command::SetMeta { handle, version: 1, meta: vault.meta(handle) });
+    let approved = Command::Approved { approval: signed(Vec::new(), &[]), command };
+    assert_eq!(ckr(vault.apply(so, approved)), CKR_ARGUMENTS_BAD);
+}
+
+#[test]
+fn token_has_its_creation_time_in_seconds() {
+    let mut fixture = TestUsers::new();
+    let approval_data = fixture.token("admin", Service::User, Handle(0));
+    assert_eq!(seconds_of(&approval_data), Some(fixture.vault.time_ms / 1000));
+}
+
+#[test]
+fn cluster_has_a_quorum_while_a_key_has_one() {
+    let mut vault = TestVault::cloudhsm();
+    let (alice, bob) = (vault.crypto_user("alice"), vault.crypto_user("bob"));
+    let creation = vault.creation(alice, aes(Personality::CloudHsm));
+    let Command::CreateObjects { objects } = creation else { unreachable!() };
+    let shared = [vault.user_of(bob)].into();
+    let access = KeyPermissions { shared, use_quorum: 2, ..KeyPermissions::default() };
+    vault.must(alice, Command::CreateShared { objects, access });
+    assert!(vault.state.has_any_quorum());
+    vault.must(alice, Command::DestroyObject { handle: Handle::FIRST });
+    assert!(!vault.state.has_any_quorum());
+}
+
+#[test]
+fn auditor_cannot_register_a_key() {
+    let mut fixture = TestUsers::new();
+    fixture.vault.must(Actor::System, Command::RaiseLevel { level: crate::LEVEL });
+    let as_admins = |fixture: &mut TestUsers, command| {
+        let approval = fixture.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
+        fixture.approved("admin", approval, command)
+    };
+    as_admins(&mut fixture, create_user("audrey", Role::Auditor)).expect("created");
+    let approval_data = fixture.token("admin", Service::Registration, Handle(0));
+    let signature = sign(key(0), &approval_data);
+    let key = SignerKey { public_key: spki(key(0)), approval_data, signature };
+    let (name, change) = ("audrey".to_owned(), SignerChange::Register { key, mfa: true });
+    let register = Command::ChangeSigner { name, role: Role::Auditor, verifier: None, change };
+    let refused = as_admins(&mut fixture, register).expect_err("an auditor");
+    assert!(refused.message.contains("auditor"), "{refused}");
 }

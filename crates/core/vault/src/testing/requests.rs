@@ -1,19 +1,25 @@
 //! Quorum requests, as `apply` decides them: it trusts none of the checks that the engine makes first.
 
+use std::ops::RangeInclusive;
+
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use cryptoki_sys::*;
 
+use super::deletion::transfer;
 use super::members::member;
+use super::users::{key, sign, spki};
 use super::{TestVault, aes, ckr, create_user, verifier};
 use crate::clock::CLOCK_STEP_MS_MIN;
 use crate::codec::RecordKey;
-use crate::limits::{REQUESTS_MAX, REQUESTS_PER_USER_MAX, STATEMENT_BYTES_MAX};
+use crate::limits::{
+    REQUEST_APPROVALS_MAX, REQUESTS_MAX, REQUESTS_PER_USER_MAX, STATEMENT_BYTES_MAX, USERS_MAX,
+};
 use crate::quorum::{Service, SignerChange, SignerKey};
 use crate::requests::{QuorumScope, RequestCommand, RequestTerms, signed_message};
 use crate::{
-    Actor, Command, CopyChanges, Handle, KeyPermissions, LEVEL, Member, NodeId, Outcome,
-    Personality, Refusal, Role, State, SuccessorChanges,
+    Actor, Command, CopyChanges, Handle, KeyPermissions, LEVEL, Member, NamedApprovers, NodeId,
+    Outcome, Personality, Refusal, Role, State, SuccessorChanges, UserId,
 };
 
 type Result = std::result::Result<Outcome, Refusal>;
@@ -25,10 +31,10 @@ const EXPIRES_MS: u64 = 2_000_000;
 /// admin's and approved. Request 2 is alice's, for a use of the key, and has no approvals.
 pub(super) struct TestRequests {
     pub(super) vault: TestVault,
-    admin: Actor,
-    ada: Actor,
-    alice: Actor,
-    key: Handle,
+    pub(super) admin: Actor,
+    pub(super) ada: Actor,
+    pub(super) alice: Actor,
+    pub(super) key: Handle,
 }
 
 impl TestRequests {
@@ -62,8 +68,32 @@ impl TestRequests {
         Self { vault, admin, ada, alice, key }
     }
 
-    fn apply(&mut self, actor: Actor, command: impl Into<Command>) -> Result {
+    pub(super) fn apply(&mut self, actor: Actor, command: impl Into<Command>) -> Result {
         self.vault.apply(actor, command.into())
+    }
+
+    /// Turns the `user` quorum off, and adds admins with the keys of these numbers.
+    pub(super) fn add_admins(&mut self, numbers: RangeInclusive<u8>) -> NamedApprovers {
+        self.vault.must(self.admin, Command::SetQuorumValue { service: Service::User, value: 1 });
+        let add = |number| {
+            let name = format!("admin{number}");
+            let admin = self.vault.another_admin(&name);
+            register(&mut self.vault, admin, &name, number);
+            (self.vault.user_of(admin), public_key(number))
+        };
+        numbers.map(add).collect()
+    }
+
+    /// Runs a command under a new request, which the keys of these numbers approve.
+    pub(super) fn approved(&mut self, actor: Actor, numbers: &[u8], command: Command) -> Result {
+        let who = self.vault.state.principal(actor)?;
+        let scopes = self.vault.state.required_quorums(&who, &command)?;
+        let terms = RequestTerms { scopes, ..terms(Service::User, Handle(0)) };
+        let Outcome::RequestFiled(id) = self.apply(actor, file(terms))? else { unreachable!() };
+        for number in numbers {
+            self.vault.must(actor, approval(id, *number, Service::User));
+        }
+        self.apply(actor, requested(id, command))
     }
 }
 
@@ -75,14 +105,24 @@ pub(super) fn public_key(number: u8) -> Vec<u8> {
     signing_key(number).public_key().as_der().expect("DER").as_ref().to_vec()
 }
 
-fn register(vault: &mut TestVault, admin: Actor, name: &str, number: u8) {
+pub(super) fn register(vault: &mut TestVault, admin: Actor, name: &str, number: u8) {
+    let command = registration(vault, admin, name, number);
+    vault.must(admin, command);
+}
+
+fn registration_token(vault: &mut TestVault, admin: Actor, number: u8) -> Vec<u8> {
     let (service, key, nonce) = (Service::Registration, Handle(0), [number; 16]);
     let token = vault.must(admin, Command::GenerateToken { service, key, nonce });
     let Outcome::TokenGenerated(approval_data) = token else { panic!("{token:?}") };
+    approval_data
+}
+
+fn registration(vault: &mut TestVault, admin: Actor, name: &str, number: u8) -> Command {
+    let approval_data = registration_token(vault, admin, number);
     let signature = signing_key(number).sign(&approval_data).as_ref().to_vec();
     let key = SignerKey { public_key: public_key(number), approval_data, signature };
     let (name, change) = (name.to_owned(), SignerChange::Register { key, mfa: false });
-    vault.must(admin, Command::ChangeSigner { name, role: Role::Admin, verifier: None, change });
+    Command::ChangeSigner { name, role: Role::Admin, verifier: None, change }
 }
 
 /// Its statement is the service's number.
@@ -267,4 +307,114 @@ fn crypto_users_cannot_fill_the_cluster_for_admins() {
     assert_eq!(it.vault.state.quorum_requests().count(), REQUESTS_MAX);
     assert_eq!(ckr(it.apply(it.alice, file(of_key))), CKR_FUNCTION_FAILED);
     it.apply(it.admin, file(of_admins)).expect("an admin's");
+}
+
+#[test]
+fn request_may_remove_as_many_users_as_a_cluster_has() {
+    let mut it = TestRequests::new();
+    for (count, code) in [(USERS_MAX, CKR_OK), (USERS_MAX + 1, CKR_ARGUMENTS_BAD)] {
+        let removed_users = (1..).map(UserId).take(count).collect();
+        let terms = RequestTerms { removed_users, ..terms(Service::User, Handle(0)) };
+        assert_eq!(ckr(it.apply(it.admin, file(terms))), code, "{count}");
+    }
+}
+
+#[test]
+fn request_takes_48_approvals() {
+    let mut it = TestRequests::new();
+    let last = u8::try_from(REQUEST_APPROVALS_MAX).expect("a small number");
+    it.add_admins(3..=last + 1);
+    for number in 3..=last {
+        it.vault.must(it.admin, approval(1, number, Service::User));
+    }
+    assert_eq!(ckr(it.apply(it.admin, approval(1, last + 1, Service::User))), CKR_FUNCTION_FAILED);
+}
+
+#[test]
+fn request_waits_while_it_lacks_approvals() {
+    let state = TestRequests::new().vault.state;
+    let waiting = |now_ms| Vec::from_iter(state.waiting_requests(now_ms).map(|it| it.id));
+    assert_eq!(waiting(EXPIRES_MS - 1), [2]);
+    assert!(waiting(EXPIRES_MS).is_empty());
+}
+
+#[test]
+fn command_that_would_fail_gets_no_request() {
+    let it = TestRequests::new();
+    let admin = it.vault.state.principal(it.admin).expect("an open login");
+    for (command, words) in [
+        (create_user("alice", Role::CryptoUser), "exists"),
+        (RequestCommand::SetEnforcement(true).into(), "values of at least 2"),
+    ] {
+        let refused = it.vault.state.required_quorums(&admin, &command).expect_err(words);
+        assert!(refused.message.contains(words), "{refused}");
+    }
+}
+
+#[test]
+fn transfer_removes_only_the_former_owners_requests_for_the_key() {
+    let mut it = TestRequests::new();
+    it.vault.must(it.admin, Command::SetQuorumValue { service: Service::User, value: 1 });
+    it.vault.crypto_user("bob");
+    let moving = it.vault.object(it.alice, aes(Personality::CloudHsm));
+    for requester in [it.alice, it.admin] {
+        it.vault.must(requester, file(terms(Service::KeyManagement, moving)));
+    }
+    it.vault.must(it.alice, transfer(moving, "bob", false));
+    assert_eq!(Vec::from_iter(it.vault.state.quorum_requests().map(|it| it.id)), [1, 2, 4]);
+}
+
+/// The fixture with requests enforced, which needs both its admins.
+fn enforced() -> TestRequests {
+    let mut it = TestRequests::new();
+    it.vault.must(it.admin, Command::SetQuorumValue { service: Service::Quorum, value: 2 });
+    it.approved(it.admin, &[1, 2], RequestCommand::SetEnforcement(true).into()).expect("enforced");
+    it
+}
+
+#[test]
+fn enforcement_turns_tokens_off() {
+    let mut it = enforced();
+    let generate =
+        Command::GenerateToken { service: Service::User, key: Handle(0), nonce: [1; 16] };
+    assert_eq!(ckr(it.apply(it.admin, generate)), CKR_ACTION_PROHIBITED);
+}
+
+#[test]
+fn enforcement_keeps_the_keys_that_a_quorum_needs() {
+    let mut it = enforced();
+    let (name, change) = ("ada".to_owned(), SignerChange::Drop { mfa: false });
+    let drop = Command::ChangeSigner { name, role: Role::Admin, verifier: None, change };
+    let refused = it.apply(it.ada, drop).expect_err("one key would be left");
+    assert!(refused.message.contains("a quorum needs 2 admins"), "{refused}");
+}
+
+#[test]
+fn admins_cannot_share_a_key_under_enforcement() {
+    for (mut it, code) in [(TestRequests::new(), CKR_OK), (enforced(), CKR_ARGUMENTS_BAD)] {
+        register(&mut it.vault, it.ada, "ada", 3);
+        let admins_key = registration(&mut it.vault, it.ada, "ada", 1);
+        assert_eq!(ckr(it.apply(it.ada, admins_key)), code);
+    }
+}
+
+#[test]
+fn enforcement_does_not_hold_back_an_admin_without_a_vote() {
+    let mut it = enforced();
+    let (name, role) = ("ann".to_owned(), Role::Admin);
+    let change =
+        |change| Command::ChangeSigner { name: name.clone(), role, verifier: None, change };
+    it.approved(it.admin, &[1, 2], create_user(&name, role)).expect("created");
+    let ann = it.vault.login(&name, role);
+    let approval_data = registration_token(&mut it.vault, ann, 3);
+    let signature = sign(key(0), &approval_data);
+    let key = SignerKey { public_key: spki(key(0)), approval_data, signature };
+    it.vault.must(ann, change(SignerChange::Register { key, mfa: true }));
+    let raise = Command::SetQuorumValue { service: Service::Cluster, value: 3 };
+    it.approved(it.admin, &[1, 2], raise).expect("three admins have keys");
+    // A new password drops an MFA key's quorum registration, which leaves two keys for a quorum of three.
+    it.vault
+        .must(ann, Command::ChangePassword { name: name.clone(), role, verifier: verifier("new") });
+    let ann = it.vault.login(&name, role);
+    it.vault.must(ann, change(SignerChange::Drop { mfa: true }));
 }

@@ -4,9 +4,11 @@ use cryptoki_sys::*;
 
 use super::{TestVault, aes, aes_with, ckr, public_key};
 use crate::attributes::{Attribute, successor};
+use crate::limits::{PERIOD_SECONDS_MAX, TAG_KEY_BYTES_MAX, TAG_VALUE_BYTES_MAX};
 use crate::rules::{CKA_TAG, CKA_VERSION, RateLimit, RulesChange};
 use crate::{
-    Actor, AttributeFlags, Command, Handle, LogIndex, NewObject, ObjectId, Outcome, Personality,
+    Action, Actor, AttributeFlags, Command, Handle, LogIndex, NewObject, ObjectId, Outcome,
+    Personality,
 };
 
 const CLOUDHSM: Personality = Personality::CloudHsm;
@@ -101,6 +103,43 @@ fn what_is_outside_its_limits_is_refused() {
         assert_eq!(ckr(vault.apply(alice, set(handle, change))), CKR_ARGUMENTS_BAD);
     }
     vault.check();
+}
+
+#[test]
+fn longest_tag_and_rate_period_are_accepted() {
+    let mut vault = TestVault::cloudhsm();
+    let alice = vault.crypto_user("alice");
+    let handle = vault.object(alice, aes(CLOUDHSM));
+    let tag = tagged(&"n".repeat(TAG_KEY_BYTES_MAX), &"v".repeat(TAG_VALUE_BYTES_MAX));
+    let rate = Some(RateLimit { uses: 1, seconds: PERIOD_SECONDS_MAX });
+    vault.must(alice, set(handle, RulesChange { rate, ..tag }));
+}
+
+#[test]
+fn policy_forbids_a_copy_and_a_tag_does_not() {
+    let mut vault = TestVault::cloudhsm();
+    let alice = vault.crypto_user("alice");
+    let handle = vault.object(alice, aes(CLOUDHSM));
+    let who = vault.state.principal(alice).expect("an open login");
+    let limit = RulesChange { uses_max: Some(1), ..RulesChange::default() };
+    for (change, code) in [(tagged("env", "test"), CKR_OK), (limit, CKR_ACTION_PROHIBITED)] {
+        vault.must(alice, set(handle, change));
+        let copy = Action::Copy(vault.state.object(handle).expect("there"));
+        assert_eq!(ckr(vault.state.authorise(&who, &copy)), code);
+    }
+}
+
+#[test]
+fn scheduled_key_that_became_trusted_still_takes_tags() {
+    let mut vault = TestVault::cloudhsm();
+    let (alice, admin) = (vault.crypto_user("alice"), vault.admin());
+    let handle = vault.object(alice, aes_with(CLOUDHSM, &[(CKA_WRAP, true)]));
+    let daily = RulesChange { rotate_every_s: Some(86_400), ..RulesChange::default() };
+    vault.must(alice, set(handle, daily));
+    let mut meta = vault.meta(handle);
+    meta.flags.set(AttributeFlags::TRUSTED, true);
+    vault.must(admin, Command::SetMeta { handle, version: 1, meta });
+    vault.must(alice, set(handle, tagged("env", "test")));
 }
 
 #[test]
