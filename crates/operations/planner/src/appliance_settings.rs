@@ -35,8 +35,13 @@ impl Planner<'_> {
             self.lock_settings()?;
         }
         let changes_all = self.request.has_settings && names.is_empty();
-        let is_store = |it: &Step| matches!(it, Step::Appliance(ApplianceStep::StoreSettings(_)));
-        if changes_all && !self.history.has_tried(is_store) {
+        let is_change = |it: &Step| {
+            matches!(
+                it,
+                Step::Appliance(ApplianceStep::StoreSettings(_) | ApplianceStep::Restart(_))
+            )
+        };
+        if changes_all && !self.history.has_tried(is_change) {
             self.check_none_has_joined("no setting was changed, because")?;
         }
         self.apply_settings(&present)?;
