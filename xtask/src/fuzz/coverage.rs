@@ -92,7 +92,8 @@ fn parse_lcov(report: &str) -> BTreeMap<&str, LineCoverage> {
 
 impl<'a> ParserEntry<'a> {
     fn parse(line: &'a str) -> Option<Self> {
-        let (words, reason) = line.split_once('#').map_or((line, None), |it| (it.0, Some(it.1)));
+        let (words, reason) = line.split_once('#').unwrap_or((line, ""));
+        let reason = Some(reason.trim()).filter(|it| !it.is_empty());
         let mut words = words.split_whitespace();
         Some(Self { path: words.next()?, functions: words.collect(), reason })
     }
