@@ -5,7 +5,7 @@ use std::fs;
 use std::ops::RangeInclusive;
 use std::process::Command;
 
-use super::LibFuzzer;
+use super::{LibFuzzer, rustc_property};
 use crate::dependencies::from_conda;
 use crate::run::{Result, at, entries, make, root, run, stdout_of};
 
@@ -57,10 +57,9 @@ pub(super) fn check(fuzzer: &LibFuzzer) -> Result {
 
 /// Replays all cases, and returns the result in LCOV's format.
 fn measure(fuzzer: &LibFuzzer) -> Result<String> {
-    let version = stdout_of(Command::new("rustc").arg("-vV"))?;
-    let version = version.lines().find_map(|it| it.strip_prefix("LLVM version: "));
+    let version = rustc_property("LLVM version")?;
     // The format of the counters changes with LLVM's major version.
-    let major = version.and_then(|it| it.split('.').next()).ok_or("rustc -vV names no LLVM")?;
+    let major = version.split('.').next().unwrap_or(&version);
     let tools = from_conda("llvm-tools", major)?.join("bin");
     let (profiles, merged) = (make(&fuzzer.cases.join("profiles"))?, fuzzer.cases.join("profdata"));
     fuzzer.for_each_target(&[], |name| {

@@ -8,7 +8,9 @@ use std::sync::Mutex;
 use std::{fs, thread};
 
 use crate::build;
-use crate::run::{Result, answers, at, cargo, clear, cores, entries, make, release, root, run};
+use crate::run::{
+    Result, answers, at, cargo, clear, cores, entries, make, release, root, run, stdout_of,
+};
 
 /// The counters that guide libFuzzer on the stable toolchain, and those for the lines' coverage.
 const INSTRUMENTATION: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
@@ -80,7 +82,7 @@ struct LibFuzzer {
 
 impl LibFuzzer {
     fn build() -> Result<Self> {
-        let (target_dir, triple) = (root().join("target/fuzz"), host_triple()?);
+        let (target_dir, triple) = (root().join("target/fuzz"), rustc_property("host")?);
         run(&mut build_driver())?;
         // With --target the flags hold for the fuzz program alone, not for build scripts.
         run(cargo(&["build", "--release", "-p", "strongroom-fuzz", "--features", "libfuzzer"])
@@ -187,14 +189,11 @@ fn model() -> Result {
     .env("STRONGROOM_MODEL_STEPS", steps))
 }
 
-/// rustc's default target triple.
-fn host_triple() -> Result<String> {
-    let output =
-        Command::new("rustc").arg("-vV").output().map_err(|e| format!("rustc -vV: {e}"))?;
-    String::from_utf8_lossy(&output.stdout)
-        .lines()
-        .find_map(|line| line.strip_prefix("host: ").map(str::to_owned))
-        .ok_or_else(|| "rustc -vV names no host".into())
+/// One value of `rustc -vV`, such as its default target, `host`.
+fn rustc_property(name: &str) -> Result<String> {
+    let output = stdout_of(Command::new("rustc").arg("-vV"))?;
+    let value = output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+    value.map(str::to_owned).ok_or_else(|| format!("rustc -vV names no {name}"))
 }
 
 fn file_names(path: &Path) -> Result<Vec<String>> {

@@ -150,8 +150,7 @@ impl HsmStatus {
 impl<'a> ClusterStatus<'a> {
     fn of(found: &'a [HsmStatus]) -> Self {
         let running = || found.iter().filter_map(|found| found.status.as_ref().ok());
-        let leads = |status: &&StatusReply| leads(status) && status.cut_off_ms == 0;
-        let best = running().filter(leads).max_by_key(|status| status.term);
+        let best = running().filter(|status| leads(status)).max_by_key(|status| status.term);
         let best = best.or_else(|| running().max_by_key(|status| status.applied));
         Self { found, best, services: Vec::new() }
     }
@@ -162,10 +161,7 @@ impl<'a> ClusterStatus<'a> {
 
     /// The HSM that leads, if one that leads was found.
     fn leader(&self) -> Option<&str> {
-        // A leader that has lost its majority still names itself.
-        self.best
-            .filter(|best| leads(best) && best.cut_off_ms == 0)
-            .map(|best| best.hsm_id.as_str())
+        self.best.filter(|best| leads(best)).map(|best| best.hsm_id.as_str())
     }
 
     fn client_service(&self) -> Option<ClientService> {
@@ -531,8 +527,9 @@ impl<'a> ClusterStatus<'a> {
     }
 }
 
+/// A leader that has lost its majority still names itself, and does not count.
 pub(crate) fn leads(status: &StatusReply) -> bool {
-    !status.leader.is_empty() && status.leader == status.hsm_id
+    !status.leader.is_empty() && status.leader == status.hsm_id && status.cut_off_ms == 0
 }
 
 /// Versions up to 0.3.0 report only their seal.

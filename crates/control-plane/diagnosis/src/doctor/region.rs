@@ -102,7 +102,7 @@ pub(crate) fn check_hsms(
             report.add(Finding::warning("certificate chain", what, remedy));
         }
     }
-    let has_leader = statuses.iter().flatten().any(|it| status::leads(it) && it.cut_off_ms == 0);
+    let has_leader = statuses.iter().flatten().any(status::leads);
     for status in &statuses {
         let found = match status {
             Ok(status) => problems(&cluster_dir, status),
