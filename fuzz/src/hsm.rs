@@ -106,13 +106,13 @@ pub(crate) struct Hsm {
 }
 
 impl Hsm {
-    fn over(disk: Disk) -> Self {
+    fn over(disk: Disk, fips_mode: bool) -> Self {
         let memory = Arc::new(Memory::new(disk));
         let secrets = Arc::new(EngineSecrets {
             masking: SecretBytes::new(vec![0x11; 32]),
             ticket: SecretBytes::new(vec![0x22; 32]),
         });
-        let identity = HsmIdentity { hsm_id: "hsm-2345abcdefg".to_owned(), fips_mode: false };
+        let identity = HsmIdentity { hsm_id: "hsm-2345abcdefg".to_owned(), fips_mode };
         let replicator = Arc::clone(&memory) as Arc<dyn Replicator>;
         let options = Options { clock: Arc::new(|| NOW_MS), ..Options::default() };
         let engine = Engine::new(replicator, secrets, identity, Arc::new(NoLog), options);
@@ -194,8 +194,8 @@ pub(crate) struct Scene {
 
 impl Scene {
     /// A new HSM in this state, with an attached connection.
-    pub(crate) fn begin(&self) -> Hsm {
-        let mut hsm = Hsm::over(self.disk.clone());
+    pub(crate) fn begin(&self, fips_mode: bool) -> Hsm {
+        let mut hsm = Hsm::over(self.disk.clone(), fips_mode);
         hsm.hello();
         hsm.attach(&self.ticket);
         hsm
@@ -220,8 +220,9 @@ pub(crate) fn scenes() -> &'static [Scene] {
     })
 }
 
-fn created(personality: Personality) -> Hsm {
-    let mut hsm = Hsm::over(Disk::default());
+/// An HSM of a new cluster, at level 0 and without users.
+pub(crate) fn created(personality: Personality) -> Hsm {
+    let mut hsm = Hsm::over(Disk::default(), false);
     let cluster_id = fixed::CLUSTER_ID.to_owned();
     let create = Command::CreateCluster {
         masking_domain: [7; 16],

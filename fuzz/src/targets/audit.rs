@@ -6,7 +6,7 @@ use strongroom_audit::{
     uses,
 };
 
-/// A file, line by line, and every record as people see it.
+/// A file, line by line, and every record as people see it. A checkpoint that the verifier accepts is signed.
 pub(super) fn file(data: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(data) else { return false };
     let mut lines = text.lines();
@@ -17,6 +17,9 @@ pub(super) fn file(data: &[u8]) -> bool {
     let mut reader = strongroom_audit::callers::UseReader::default();
     for line in lines {
         let Ok(record) = verifier.line(line) else { return false };
+        if record.kind == RecordKind::Checkpoint {
+            assert!(Checkpoint::from_bytes(&record.body).is_some_and(|it| it.is_signed()));
+        }
         let _ = (json::of_record(&mut reader, &record), text::of_record(&record));
     }
     verifier.finish().is_ok()

@@ -17,8 +17,12 @@ use crate::input::{Fields, frames};
 const REQUESTS_MAX: usize = 64;
 /// Password hashes of one case, some 20 ms each.
 const HASHES_MAX: usize = 2;
+/// The most iterations of PBKDF2 in a request: the least that FIPS mode accepts. The HSM's limit takes seconds.
+pub(super) const PBKDF2_ITERATIONS_MAX: u32 = 1000;
+/// The bit of a case's first byte that starts the HSM in FIPS mode.
+pub(super) const FIPS_MODE: u8 = 0x80;
 
-/// A scene's number, then requests in frames, all but those with passwords.
+/// A scene's number with [`FIPS_MODE`], then requests in frames, all but those with passwords.
 pub(super) fn requests(data: &[u8]) -> bool {
     play(data, 0)
 }
@@ -33,7 +37,9 @@ fn play(data: &[u8], mut hashes: usize) -> bool {
     let mut taken = false;
     let mut fields = Fields(data);
     let scenes = scenes();
-    let mut hsm = scenes[usize::from(fields.byte()) % scenes.len()].begin();
+    let first = fields.byte();
+    let scene = &scenes[usize::from(first & !FIPS_MODE) % scenes.len()];
+    let mut hsm = scene.begin(first & FIPS_MODE != 0);
     let mut case = Case { passwords: vec![PASSWORD.to_vec()], made: Vec::new() };
     for frame in frames(fields.rest()).take(REQUESTS_MAX) {
         let Ok(mut request) = Request::decode(frame) else { continue };
@@ -42,7 +48,10 @@ fn play(data: &[u8], mut hashes: usize) -> bool {
         let Some(operation) = &mut request.operation else { continue };
         for_handles(operation, |handle| case.name(handle));
         let password = password(operation).map(<[u8]>::to_vec);
-        if makes_rsa_key(operation) || (password.is_some() && hashes == 0) {
+        if makes_rsa_key(operation)
+            || is_slow_pbkdf2(operation)
+            || (password.is_some() && hashes == 0)
+        {
             continue;
         }
         hashes -= usize::from(password.is_some());
@@ -177,6 +186,13 @@ fn makes_rsa_key(operation: &Operation) -> bool {
         })
 }
 
+fn is_slow_pbkdf2(operation: &Operation) -> bool {
+    let Operation::GenerateKey(GenerateKey { mechanism: Some(mechanism), .. }) = operation else {
+        return false;
+    };
+    matches!(&mechanism.parameter, Some(Parameter::Pbkdf2(it)) if it.iterations > PBKDF2_ITERATIONS_MAX)
+}
+
 /// The password of a request that has one.
 fn password(operation: &Operation) -> Option<&[u8]> {
     match operation {
@@ -202,6 +218,7 @@ fn for_handles(operation: &mut Operation, mut name: impl FnMut(&mut u64)) {
         Operation::Verify(m) => name(&mut m.handle),
         Operation::SignRecover(m) => name(&mut m.handle),
         Operation::VerifyRecover(m) => name(&mut m.handle),
+        Operation::MacPart(m) => name(&mut m.handle),
         Operation::Encrypt(m) => name(&mut m.handle),
         Operation::Decrypt(m) => name(&mut m.handle),
         Operation::WrapKey(m) => {

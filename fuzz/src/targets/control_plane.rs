@@ -1,6 +1,7 @@
 //! What anyone can send to the control plane: requests to its API, to its console, and to a host's agent.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use strongroom_aws::document::{DEPTH_MAX, Document};
 use strongroom_protocols::agent::LINE_BYTES_MAX;
@@ -74,18 +75,34 @@ pub(super) fn console_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// A stream yields its first line, wherever it is cut. The first byte says where.
+/// A stream yields its first line, wherever it is cut. The first byte says where. An accepted HSM id names a directory
+/// inside the agent's own.
 pub(super) fn agent(data: &[u8]) -> bool {
+    use strongroom_host_agent::server::fuzzing::{accepted_hsm_id, request};
+
     let mut fields = Fields(data);
     let cut = usize::from(fields.byte());
     let stream = fields.rest();
     let (first, second) = stream.split_at(cut.min(stream.len()));
-    let (line, is_request) = strongroom_host_agent::server::fuzzing::request(first, second);
+    let (line, is_request) = request(first, second);
     let expected = stream.iter().take_while(|byte| **byte != b'\n').take(LINE_BYTES_MAX as usize);
     assert!(line.iter().eq(expected));
+    if let Some(id) = accepted_hsm_id(&line) {
+        assert_eq!(Path::new(&id).file_name(), Some(id.as_ref()));
+    }
     is_request
 }
 
 pub(super) fn agent_seeds() -> Vec<Vec<u8>> {
-    vec![b"\x05{\"Enrol\":\"0123abcd\"}\nmore".to_vec(), b"\xff\"Offer\"".to_vec()]
+    let status = |id: &str| {
+        let line =
+            format!(r#"{{"Look":{{"hsm_id":"{id}","address":"127.0.1.10","port_offset":0}}}}"#);
+        [&[0], line.as_bytes()].concat()
+    };
+    vec![
+        b"\x05{\"Enrol\":\"0123abcd\"}\nmore".to_vec(),
+        b"\xff\"Offer\"".to_vec(),
+        status("hsm-abcdefghijk"),
+        status("hsm-a/../b"),
+    ]
 }

@@ -2,7 +2,10 @@
 
 use strongroom_aws::json;
 use strongroom_aws::sigv4::{self, Request};
+use strongroom_files::pem;
 use strongroom_kms::{XKS_PATH, fuzzing};
+
+use crate::fixed;
 
 /// A policy is parsed, reviewed and evaluated.
 pub(super) fn policy(data: &[u8]) -> bool {
@@ -22,10 +25,31 @@ pub(super) fn policy_seeds() -> Vec<Vec<u8>> {
            "NotIpAddress":{"aws:SourceIp":["10.0.0.0/8","2001:db8::/32"]},
            "DateGreaterThan":{"aws:CurrentTime":"2027-01-31T12:00:00+01:00"},"DateLessThan":{"aws:CurrentTime":"2030-01-01"},
            "NumericLessThanEquals":{"kms:ScheduleKeyDeletionPendingWindowInDays":21,"aws:EpochTime":1.9e9}}"#,
+        r#""Effect":"Allow","Principal":"*","Action":"*","Resource":"arn:aws:kms:*:*:key/${kms:EncryptionContext:absent}""#,
+        r#""Effect":"Allow","NotPrincipal":"*""#,
+        r#""Effect":"Allow","Principal":{"AWS":[]}"#,
+        r#""Effect":"Allow","Principal":"*","Action":"*","NotAction":"*""#,
     ];
+    // The target knows the user alice and the role ci.
+    let principals = [
+        "iam::111122223333:user/alice",
+        "iam::111122223333:user/team/Alice",
+        "sts::111122223333:assumed-role/ci",
+        "sts::111122223333:assumed-role/ci/web",
+    ]
+    .map(|arn| {
+        format!(
+            r#""Effect":"Allow","Principal":{{"AWS":"arn:aws:{arn}"}},"Action":"kms:*","Resource":"*",
+               "Condition":{{"ArnEquals":{{"aws:PrincipalArn":"arn:aws:{arn}"}}}}"#
+        )
+    });
     statements
-        .map(|it| format!(r#"{{"Version":"2012-10-17","Statement":[{{{it}}}]}}"#).into_bytes())
-        .into()
+        .into_iter()
+        .chain(principals.iter().map(String::as_str))
+        .map(|it| format!(r#"{{"Version":"2012-10-17","Statement":[{{{it}}}]}}"#))
+        .chain([fuzzing::default_policy()])
+        .map(String::into_bytes)
+        .collect()
 }
 
 /// A request survives a round trip.
@@ -47,6 +71,7 @@ pub(super) fn seed_file(data: &[u8]) -> bool {
 
 pub(super) fn seed_file_seeds() -> Vec<Vec<u8>> {
     let id = "KeyId: 00000000-0000-4000-8000-000000000001";
+    let private_key = pem::encode("PRIVATE KEY", fixed::CA_KEY).replace('\n', "\n    ");
     let seeds = [
         format!(
             "Keys:\n  Symmetric:\n    Aes:\n    - Metadata:\n        {id}\n        Description: |\n          two\n          lines\n      \
@@ -56,6 +81,10 @@ pub(super) fn seed_file_seeds() -> Vec<Vec<u8>> {
             "--- # A comment\nVersion: 2\nKeys: [{{{id}, Metadata: {{Origin: EXTERNAL}}}}]\nAliases:\n- AliasName: alias/a\n  Target{id}\n"
         ),
         "Keys:\n- &a {KeyId: a, BackingKeys: [&b ff, *b]}\n- {<<: [*a], KeyId: b}\n".to_owned(),
+        format!("Keys:\n- {id}\n  PrivateKeyPem: |\n    {private_key}"),
+        "Keys: {Symmetric: {Hmac: [{KeyId: a, BackingKeys: [ff]}]}}".to_owned(),
+        "Keys: [{KeyId: a, BackingKeys: [ff], PrivateKeyPem: b}]".to_owned(),
+        "Keys: [{KeyId: [a]}]".to_owned(),
     ];
     seeds.map(String::into_bytes).into()
 }
@@ -138,6 +167,7 @@ pub(super) fn request_seeds() -> Vec<Vec<u8>> {
         format!("{XKS_PATH}/health"),
         format!("{XKS_PATH}/keys/a.b/encrypt"),
         format!("{XKS_PATH}/keys/a/metadata"),
+        format!("{XKS_PATH}/keys/a%20b/decrypt"),
         format!(r#"{{"Tags":[{tag},{{"TagKey":"a"}},{tag}]}}"#),
         emulator_token(&[]),
     ];

@@ -3,8 +3,9 @@
 use prost::Message as _;
 use strongroom_cluster::fuzzing;
 use strongroom_wire::peer::{
-    NodeDelays, PeerOperation, PeerReply, PeerRequest, PeerResult, PreVote, SnapshotChunk,
-    StartupProbe, StartupProbeReply, VoteReply,
+    ForwardProposals, ForwardedProposal, NodeDelays, PeerMember, PeerOperation, PeerReply,
+    PeerRequest, PeerResult, PreVote, RejoinReply, SecretsCopies, SecretsCopy, SnapshotBegin,
+    SnapshotChunk, StartupProbe, StartupProbeReply, VoteReply,
 };
 
 use super::wire::stable;
@@ -33,10 +34,14 @@ pub(super) fn payload(data: &[u8]) -> bool {
 pub(super) fn request_seeds() -> Vec<Vec<u8>> {
     let chunk = SnapshotChunk { id: "T1-N1-5".to_owned(), number: 3, sealed: vec![1; 9] };
     let delays = Some(NodeDelays { write_ms: 500, pause_ms: 90 });
+    let copy = SecretsCopy { node: 3, secrets_epoch: 1, secrets: vec![2; 9] };
+    let copies = Some(SecretsCopies { copies: vec![copy] });
     [
         PeerOperation::Append(fuzzing::appends()),
         PeerOperation::PreVote(PreVote { term: 3, last: None }),
         PeerOperation::Seen(StartupProbe { boot: 2, compare: Some(1), ..StartupProbe::default() }),
+        PeerOperation::Forward(ForwardProposals { proposals: vec![ForwardedProposal::default()] }),
+        PeerOperation::SnapshotBegin(SnapshotBegin { copies, ..SnapshotBegin::default() }),
         PeerOperation::SnapshotChunk(chunk),
     ]
     .into_iter()
@@ -46,12 +51,17 @@ pub(super) fn request_seeds() -> Vec<Vec<u8>> {
 }
 
 pub(super) fn reply_seeds() -> Vec<Vec<u8>> {
-    [PeerResult::Vote(VoteReply::default()), PeerResult::Seen(StartupProbeReply::default())]
-        .into_iter()
-        .map(|result| {
-            PeerReply { fence: 1, clock_ms: 2, delays: None, result: Some(result) }.encode_to_vec()
-        })
-        .collect()
+    let members = vec![PeerMember { node: 1, device_key: vec![1; 32], ..PeerMember::default() }];
+    [
+        PeerResult::Vote(VoteReply::default()),
+        PeerResult::Seen(StartupProbeReply::default()),
+        PeerResult::Rejoin(RejoinReply { node: 1, members, runs_elsewhere: false }),
+    ]
+    .into_iter()
+    .map(|result| {
+        PeerReply { fence: 1, clock_ms: 2, delays: None, result: Some(result) }.encode_to_vec()
+    })
+    .collect()
 }
 
 pub(super) fn payload_seeds() -> Vec<Vec<u8>> {

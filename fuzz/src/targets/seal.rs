@@ -83,6 +83,13 @@ pub(super) fn settings_seeds() -> Vec<Vec<u8>> {
     vec![
         b"tpm:device=/dev/tpmrm1,pcrs=7+11".into(),
         b"kms:arn:aws:kms:eu-west-1:1:key/a,endpoint=https://kms.example,credentials=role".into(),
+        b"pkcs11:token=a%20b;id=%01;type=private?module-path=/m.so&pin-source=file:/pin&x-env=A=b"
+            .into(),
+        b"pkcs11:token=a?module-path=/m.so&pin-source=/pin".into(),
+        b"pkcs11:object=a?module-path=m.so".into(),
+        b"pkcs11:object=a;object=b?".into(),
+        b"pkcs11:object=a?pin-value=1234".into(),
+        b"pkcs11:type=public?".into(),
         b"A=b\nSERVER_OPTIONS=\"--zone=a \\\n --backup-to '/a b'\"\n".into(),
         b"[Service]\nSetCredentialEncrypted=p: \\\n  k6iUCQ==\n".into(),
     ]

@@ -5,7 +5,7 @@ use strongroom_wire::admin::{AdminOperation, AdminReply, AdminRequest, Initializ
 use strongroom_wire::frame;
 use strongroom_wire::greeting::{Greeting, Lane};
 use strongroom_wire::joining::{WelcomeAnswer, WelcomeMessage};
-use strongroom_wire::limits::FRAME_BYTES_BEFORE_ATTACH_MAX;
+use strongroom_wire::limits::{FRAME_BYTES_BEFORE_ATTACH_MAX, PEER_TEXT_BYTES_MAX};
 use strongroom_wire::message::*;
 use strongroom_wire::peer::PeerMember;
 
@@ -162,6 +162,7 @@ pub(super) fn joining_seeds() -> Vec<Vec<u8>> {
     let answer = WelcomeAnswer { refusal: "no".into() };
     [
         (0, Greeting::new("1.0", Lane::Snapshot).encode_to_vec()),
+        (0, Greeting::new(&"1".repeat(PEER_TEXT_BYTES_MAX + 1), Lane::Raft).encode_to_vec()),
         (1, welcome.encode_to_vec()),
         (2, answer.encode_to_vec()),
     ]

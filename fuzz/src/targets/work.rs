@@ -1,5 +1,7 @@
 //! Client requests, as seeds: keys at work, keys that come and go, passwords.
 
+mod parameters;
+
 use cryptoki_sys::*;
 use prost::Message as _;
 use strongroom_vault::attributes::Attribute as Given;
@@ -20,6 +22,7 @@ pub(super) fn requests_seeds() -> Vec<Vec<u8>> {
         seeds.push(stream_with(scene, Some(intent()), work()));
     }
     seeds.extend(work().into_iter().chain(keys()).map(|operation| stream(0, vec![operation])));
+    seeds.extend(parameters::seeds());
     seeds
 }
 

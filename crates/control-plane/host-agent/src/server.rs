@@ -245,13 +245,22 @@ fn check_id(hsm: &HsmDescription) -> Result {
 pub mod fuzzing {
     use std::io::Read;
 
+    use super::AgentRequest;
+
     /// The first line of a stream that arrives in two pieces, and whether it is a request.
     #[must_use]
     pub fn request(first: &[u8], second: &[u8]) -> (Vec<u8>, bool) {
         let line = super::read_line(&mut Read::chain(first, second));
         let line = line.map(|line| line.to_vec()).unwrap_or_default();
-        let is_request = serde_json::from_slice::<super::AgentRequest>(&line).is_ok();
+        let is_request = serde_json::from_slice::<AgentRequest>(&line).is_ok();
         (line, is_request)
+    }
+
+    /// The id of the HSM that a request for its status names, if the agent accepts that id.
+    #[must_use]
+    pub fn accepted_hsm_id(line: &[u8]) -> Option<String> {
+        let AgentRequest::Status(hsm) = serde_json::from_slice(line).ok()? else { return None };
+        super::check_id(&hsm).is_ok().then_some(hsm.hsm_id)
     }
 }
 

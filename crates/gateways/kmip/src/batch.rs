@@ -195,7 +195,7 @@ fn response(minor: i32, correlation: Option<Item>, results: Vec<Item>) -> Vec<u8
 /// For the fuzzer: all that reads a client's bytes without a cluster.
 pub mod fuzzing {
     use super::*;
-    use crate::objects::attributes::AttributeList;
+    use crate::objects::attributes::{AttributeList, LENGTH, NAME, STATE};
     use crate::products::KmipDialect;
 
     /// Whether an item of this message content was well-formed.
@@ -231,13 +231,24 @@ pub mod fuzzing {
         is_accepted
     }
 
-    /// A Create with a name, and a Get.
+    /// A Create and a Get. The Create's attributes are valid, of a wrong type, or reserved for the server.
     pub fn seeds() -> Vec<Vec<u8>> {
-        let name = [
-            tag::ATTRIBUTE_NAME.text("Name"),
-            tag::ATTRIBUTE_VALUE.structure([tag::NAME_VALUE.text("key")]),
-        ];
-        let template = tag::TEMPLATE_ATTRIBUTE.structure([tag::ATTRIBUTE.structure(name)]);
+        let attribute =
+            |name, value| tag::ATTRIBUTE.structure([tag::ATTRIBUTE_NAME.text(name), value]);
+        let name = tag::ATTRIBUTE_VALUE.structure([tag::NAME_VALUE.text("key")]);
+        let length = || attribute(LENGTH, tag::ATTRIBUTE_VALUE.integer(256));
+        let custom = attribute("x-owner", tag::ATTRIBUTE_VALUE.text("alice"));
+        [
+            vec![attribute(NAME, name), length(), length(), custom],
+            vec![attribute(LENGTH, tag::ATTRIBUTE_VALUE.text("256"))],
+            vec![attribute(STATE, tag::ATTRIBUTE_VALUE.enumeration(2))],
+        ]
+        .map(create_and_get)
+        .into()
+    }
+
+    fn create_and_get(attributes: Vec<Item>) -> Vec<u8> {
+        let template = tag::TEMPLATE_ATTRIBUTE.structure(attributes);
         let item = |number, field| {
             tag::BATCH_ITEM.structure([
                 tag::OPERATION.enumeration(number),
@@ -250,11 +261,9 @@ pub mod fuzzing {
             tag::MAXIMUM_RESPONSE_SIZE.integer(8192),
             tag::BATCH_COUNT.integer(2),
         ]);
-        vec![
-            [header, item(1, template), item(0x0A, tag::KEY_FORMAT_TYPE.enumeration(1))]
-                .iter()
-                .flat_map(ttlv::encode)
-                .collect(),
-        ]
+        [header, item(1, template), item(0x0A, tag::KEY_FORMAT_TYPE.enumeration(1))]
+            .iter()
+            .flat_map(ttlv::encode)
+            .collect()
     }
 }

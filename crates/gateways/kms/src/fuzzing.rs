@@ -14,6 +14,9 @@ use crate::role::{RoleSession, SessionToken};
 use crate::sts::web_identity::AssumeRequest;
 
 /// Parses a policy, reviews it, and asks it. Returns whether the gateway would store it.
+///
+/// # Panics
+/// If the decision depends on the key's aliases although the gateway would not read them.
 #[must_use]
 pub fn policy(text: &str) -> bool {
     let Ok(policy) = Policy::parse(text) else { return false };
@@ -34,8 +37,21 @@ pub fn policy(text: &str) -> bool {
         is_secure: true,
         time_ms: 1_800_000_000_000,
     };
-    std::hint::black_box((policy.decide(&request), policy.changes_since_0_2_0()));
-    policy.faults(request.resource, &KnownPrincipals::of([request.caller.to_owned()])).is_empty()
+    let aliases = if policy.needs_aliases() { request.aliases } else { &[] };
+    assert_eq!(policy.decide(&request), policy.decide(&AccessRequest { aliases, ..request }));
+    std::hint::black_box(policy.changes_since_0_2_0());
+    let principals = [request.caller, "arn:aws:iam::111122223333:role/ci"].map(str::to_owned);
+    policy.faults(request.resource, &KnownPrincipals::of(principals)).is_empty()
+}
+
+/// The policy of a key that was given none.
+#[must_use]
+pub fn default_policy() -> String {
+    crate::policy::default(&account())
+}
+
+fn account() -> Account {
+    Account { id: "111122223333".to_owned(), region: "us-east-1".to_owned(), is_emulator: false }
 }
 
 /// Whether this is a form for STS.
@@ -48,20 +64,15 @@ pub fn sts_form(body: &[u8]) -> bool {
 #[must_use]
 pub fn web_identity_form(body: &[u8]) -> Option<[String; 2]> {
     let form = crate::sts::protocol::decode_form(body).ok()?;
-    let account = Account {
-        id: "111122223333".to_owned(),
-        region: "us-east-1".to_owned(),
-        is_emulator: false,
-    };
-    let request = AssumeRequest::parse(Input::of(&form), &account).ok()?;
+    let request = AssumeRequest::parse(Input::of(&form), &account()).ok()?;
     Some([request.role, request.session_name].map(str::to_owned))
 }
 
-/// The key's label in a path of the external key store proxy.
+/// The key's label in a path of the external key store proxy, if it is valid.
 #[must_use]
 pub fn xks_label(path: &str) -> Option<&str> {
     let (_, call) = crate::xks::route(path, crate::XKS_PATH).ok()?;
-    call.map(|(label, _)| label)
+    call.map(|(label, _)| label).filter(|label| crate::xks::check_label(label).is_ok())
 }
 
 /// Takes the tag with key material out of a request. Returns whether it had one.

@@ -161,7 +161,7 @@ fn authorise(access: &AccessKey, principal: &str, label: &str) -> Result<bool> {
     }
 }
 
-fn check_label(label: &str) -> Result<()> {
+pub(crate) fn check_label(label: &str) -> Result<()> {
     if !is_word(label, 128, "._-") {
         bail!("The external key id must be 1 to 128 letters, digits and ._-");
     }
