@@ -2,6 +2,8 @@
 
 use strongroom_files::pem;
 
+use crate::fixed;
+
 const BUNDLE: &str = "-----BEGIN PKCS7-----
 MIHpBgkqhkiG9w0BBwKggdswgdgCAQExADALBgkqhkiG9w0BBwGggcEwgb4wcgIB
 ATAFBgMrZXAwDDEKMAgGA1UEAwwBYTAeFw0yNjEyMjgwNTA0NDlaFw0yNzAxMjcw
@@ -12,6 +14,8 @@ yEyENZJ8mrTzf6MhpUprzlRCUqxG6BNQgIj7BCE+o7Q/zTDcPY1twYYAMQA=
 ";
 
 pub(super) fn read(data: &[u8]) -> bool {
+    let request = pem::one(data, &["CERTIFICATE REQUEST"]);
+    assert!(!request.is_ok_and(|request| request.len() > data.len()));
     let Ok(certificates) = pem::certificates(data, usize::MAX) else { return false };
     assert!(!certificates.is_empty() && certificates.concat().len() <= data.len());
     true
@@ -19,5 +23,17 @@ pub(super) fn read(data: &[u8]) -> bool {
 
 pub(super) fn seeds() -> Vec<Vec<u8>> {
     let der = pem::binary(BUNDLE.as_bytes()).expect("the bundle is PEM");
-    vec![BUNDLE.into(), format!("{BUNDLE:?}").into(), der.to_vec()]
+    vec![
+        BUNDLE.into(),
+        format!("{BUNDLE:?}").into(),
+        der.to_vec(),
+        // From `openssl crl2pkcs7`, out of order: CA, leaf, cluster.
+        include_bytes!("../fixed/chain.p7b").to_vec(),
+        fixed::CA.to_vec(),
+        // Files that people mistake for certificates.
+        fixed::CA_KEY.to_vec(),
+        include_bytes!("../fixed/request.der").to_vec(),
+        include_bytes!("../fixed/plain.p12").to_vec(),
+        include_bytes!("../fixed/store.jks").to_vec(),
+    ]
 }

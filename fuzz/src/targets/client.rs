@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use strongroom_client::config::{
-    ClusterFlag, ConfigDocument, ConnectTarget, LogLevel, LogRotation, RetryMode, ServerAddress,
+    ClusterFlag, ConfigDocument, ConnectTarget, Environment, LogLevel, LogRotation, RetryMode,
+    ServerAddress,
 };
 use strongroom_client::trust::TrustAnchor;
 use strongroom_client::{Config, Error};
@@ -118,7 +119,13 @@ pub(super) fn config(data: &[u8]) -> bool {
         return false;
     };
     let usable = config.is_ok();
-    assert_eq!(document.config().ok(), config.ok(), "reading writes nothing else");
+    let text = strongroom_files::text::decode(data).expect("the document has opened");
+    assert_eq!(Config::parse(&text, &path).is_ok(), usable);
+    // Of several clusters, a document describes the first.
+    let first = Config::parse_for(&text, &path, document.clusters().first().map(String::as_str));
+    let slots = Config::load_slots_from(&Environment { config: Some(path), ..Default::default() });
+    assert!(first.is_ok() || slots.is_err(), "a slot for a cluster that is refused");
+    assert_eq!(settings(document.config()), settings(first), "reading writes nothing else");
     edit(&mut document);
     assert_eq!(
         document.servers(),
@@ -129,6 +136,13 @@ pub(super) fn config(data: &[u8]) -> bool {
     // Other keys may still be wrong: then the file stays refused.
     let _ = document.config();
     usable
+}
+
+/// A configuration without its warnings: a document drops the repeated members that some of them name.
+fn settings(config: Result<Config, Error>) -> Option<Config> {
+    let mut config = config.ok()?;
+    config.ignored.clear();
+    Some(config)
 }
 
 /// Everything that the configure tools do.
@@ -160,7 +174,36 @@ pub(super) fn config_seeds() -> Vec<Vec<u8>> {
         "cluster_key":"00:01:02:03:04:05:06:07:08:09:0a:0b:0c:0d:0e:0f:10:11:12:13:14:15:16:17:18:19:1a:1b:1c:1d:1e:1f",
         "answer_timeout_ms":60000,"unknown":[1.5e300,null,"\ud83d\ude00"]}"#;
     let local = r#"{"local":{"dir":"/var/lib/strongroom"},"personality":"token"}"#;
-    [edited.to_json().as_str(), full, local].map(|text| text.as_bytes().to_vec()).to_vec()
+    let slots = r#"{"local":{"dir":"d","slots":2},"approval_wait":"none","logging":{},"zone":"a","zone":"b"}"#;
+    let pin = "07".repeat(32);
+    let several = format!(
+        r#"{{"clusters":[{{"cluster":{{"cluster_id":"cluster-1","hsm_ca":"PEM","servers":[{{"hostname":"a"}}],
+        "cluster_key":["{pin}","{pin}"],"cluster_key_sequence":2,"lineage_id":1,"certified_id":"cluster-0",
+        "client_cert_hsm_tls_file":"c","client_key_hsm_tls_file":"k","login_key_file":"l",
+        "options":{{"enable_clear_key_extraction_in_software":true}}}}}},
+        {{"cluster":{{"cluster_id":"cluster-2","hsm_ca_file":"ca.crt","servers":[{{"hostname":"b"}}]}}}}],
+        "approval_wait":"10m"}}"#
+    );
+    let valid = [&edited.to_json(), full, local, slots, &several].map(str::to_owned);
+    valid.into_iter().chain(refused_configs()).map(String::into_bytes).collect()
+}
+
+/// Each breaks one rule. Mutations rarely add a member with a known name, or empty a list.
+fn refused_configs() -> Vec<String> {
+    let cluster = |members: &str| format!(r#"{{"clusters":[{{"cluster":{{{members}}}}}]}}"#);
+    let with_server = |members| cluster(&format!(r#""servers":[{{"hostname":"a"}}],{members}"#));
+    vec![
+        r#"{"clusters":[]}"#.into(),
+        r#"{"clusters":[],"local":{}}"#.into(),
+        r#"{"local":{"dir":""}}"#.into(),
+        r#"{"local":{"dir":"d"},"approval_wait":"31d"}"#.into(),
+        cluster(r#""servers":[]"#),
+        cluster(r#""servers":[{"hostname":""}]"#),
+        cluster(&format!(r#""servers":[{}]"#, ["{}"; 65].join(","))),
+        with_server(r#""hsm_ca":"PEM","hsm_ca_file":"ca.crt""#),
+        with_server(r#""hsm_ca":"PEM","client_key_hsm_tls_file":"k""#),
+        with_server(r#""hsm_ca":"PEM","cluster_key":[]"#),
+    ]
 }
 
 /// SoftHSM2's configuration file.

@@ -10,6 +10,7 @@ use strongroom_crypto::{
 
 use strongroom_crypto::mechanism::ParameterForm;
 
+use crate::certificates::element;
 use crate::fixed;
 use crate::input::{Fields, long, short};
 
@@ -155,6 +156,7 @@ pub(super) fn key_seeds() -> Vec<Vec<u8>> {
         [&[0][..], custom.to_pkcs8().expect("a private key").as_bytes()].concat(),
         [vec![1], custom.to_spki().expect("a pair")].concat(),
     ];
+    seeds.extend(rsa_keys_without_primes().map(|pkcs8| [vec![0], pkcs8].concat()));
     for key in keys() {
         let kind = KINDS.iter().position(|kind| *kind == key.kind()).expect("a listed kind");
         let form = u8::try_from(kind + 2).expect("a byte");
@@ -167,6 +169,24 @@ pub(super) fn key_seeds() -> Vec<Vec<u8>> {
         }
     }
     seeds
+}
+
+/// PKCS#8 with zero for the primes and CRT numbers: with the public exponent, and without it as Java writes it.
+fn rsa_keys_without_primes() -> [Vec<u8>; 2] {
+    const VERSION_AND_ALGORITHM: &[u8] =
+        b"\x02\x01\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
+    let key = Key::from_pkcs8(fixed::RSA_2048).expect("a good key");
+    let integer = |number: &[u8]| {
+        let needs_zero = number.first().is_none_or(|first| *first >= 0x80);
+        element(0x02, &[&[0][..usize::from(needs_zero)], number].concat())
+    };
+    let [n, e] = [key.rsa_modulus(), key.rsa_public_exponent()].map(Option::unwrap_or_default);
+    let d = key.rsa_private_parts().expect("a private key").d;
+    [e, Vec::new()].map(|e| {
+        let numbers: [&[u8]; 9] = [&[], &n, &e, d.as_bytes(), &[], &[], &[], &[], &[]];
+        let pkcs1 = element(0x30, &numbers.map(integer).concat());
+        element(0x30, &[VERSION_AND_ALGORITHM, &element(0x04, &pkcs1)].concat())
+    })
 }
 
 /// The numbers of an RSA private key as a template gives them: eight fields.
