@@ -12,6 +12,11 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
+    /// The records of a state, without blobs.
+    pub(crate) fn of(state: &State) -> Self {
+        Self { records: state.records().collect(), ..Self::default() }
+    }
+
     /// Writes one entry's changes.
     pub(crate) fn write(&mut self, changes: Vec<StateChange>) {
         for change in changes {

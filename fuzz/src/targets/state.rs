@@ -36,6 +36,9 @@ fn remembered(state: &State, entry: &Entry) -> Option<Result<Outcome, Refusal>> 
         Command::ChargeLogin { .. }
             | Command::OpenLogin { .. }
             | Command::AdoptLogin { .. }
+            | Command::OpenWorkloadLogin { .. }
+            | Command::RefundCharge { .. }
+            | Command::ConfirmCharge { .. }
             | Command::SeeLogins { .. }
             | Command::RefundLogin { .. }
             | Command::CloseLogins { .. }
@@ -48,7 +51,7 @@ pub(super) fn log_seeds() -> Vec<Vec<u8>> {
 }
 
 /// The records of a store, a key behind a byte of length and a value in each frame, in any combination. If they are
-/// consistent, the resulting state must accept further entries.
+/// consistent, the resulting state must accept further entries, and a restore.
 pub(super) fn load(data: &[u8]) -> bool {
     static ENTRIES: LazyLock<Vec<Entry>> =
         LazyLock::new(|| history::all().into_iter().flat_map(|history| history.entries).collect());
@@ -62,7 +65,7 @@ pub(super) fn load(data: &[u8]) -> bool {
     if state.finish_load().is_err() {
         return false;
     }
-    let mut disk = Disk { records: state.records().collect(), ..Disk::default() };
+    let mut disk = Disk::of(&state);
     disk.check(&state);
     for entry in ENTRIES.iter().cloned() {
         // No real log comes near the highest index.
@@ -71,7 +74,19 @@ pub(super) fn load(data: &[u8]) -> bool {
         disk.write(changes);
     }
     disk.check(&state);
+    restore(state);
     true
+}
+
+/// Restores the state as a backup to a new HSM. The result must load.
+fn restore(mut state: State) {
+    let first = history::member(9);
+    // A backup is of a cluster, and a new HSM has a new key.
+    if state.cluster_id().is_empty() || state.is_revoked(&first.fingerprint()) {
+        return;
+    }
+    state.restore_to(first, state.secrets_epoch(), state.time_ms());
+    Disk::of(&state).check(&state);
 }
 
 pub(super) fn load_seeds() -> Vec<Vec<u8>> {

@@ -1,20 +1,31 @@
-//! The vault's decoders: log entries, results, metadata, records of the state, templates.
+//! The vault's decoders: log entries, results, metadata, records of the state, sets of objects, templates.
 //!
 //! A decoded value must survive a round trip.
 
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
 use cryptoki_sys::*;
 use prost::Message as _;
-use strongroom_vault::attributes::{self, Attribute, AttributeValue, CreationMethod, table};
+use strongroom_vault::attributes::{self, Attribute, AttributeValue, CreationMethod, bip32, table};
 use strongroom_vault::codec::{
-    decode_entry, decode_meta, decode_result, encode_entry, encode_meta, encode_result,
+    decode_entry, decode_meta, decode_object_set, decode_result, encode_entry, encode_meta,
+    encode_object_set, encode_result, is_session_record,
 };
+use strongroom_vault::lifecycle::LifecycleCommand;
+use strongroom_vault::limits::{
+    LABEL_BYTES_MAX, LEASES_MAX, META_VALUE_BYTES_MAX, REMEMBERED_REPLIES_MAX,
+    TEMPLATE_ATTRIBUTES_MAX,
+};
+use strongroom_vault::rescue::RescueStatus;
+use strongroom_vault::rules::{UseLease, UseLedger};
 use strongroom_vault::{
-    AttributeFlags, Handle, LoginId, NodeId, ObjectMetadata, Outcome, Personality, Refusal, State,
-    UserId,
+    AttributeFlags, Command, Entry, Handle, LogIndex, LoginId, NodeId, ObjectMetadata, Outcome,
+    Personality, Refusal, State, UserId,
 };
 use strongroom_wire::message::Template;
 
-use super::history;
+use super::history::{self, History};
 use crate::input::{Fields, short};
 
 /// One entry of the log.
@@ -25,7 +36,12 @@ pub(super) fn entry(data: &[u8]) -> bool {
 }
 
 pub(super) fn entry_seeds() -> Vec<Vec<u8>> {
-    history::all().iter().flat_map(|history| &history.entries).map(encode_entry).collect()
+    distinct(history::all().iter().flat_map(|history| &history.entries).map(encode_entry))
+}
+
+/// The histories begin alike.
+fn distinct(seeds: impl Iterator<Item = Vec<u8>>) -> Vec<Vec<u8>> {
+    BTreeSet::from_iter(seeds).into_iter().collect()
 }
 
 /// A remembered result.
@@ -47,10 +63,13 @@ pub(super) fn result_seeds() -> Vec<Vec<u8>> {
         Ok(Outcome::LoginOpened(LoginId(7))),
         Ok(Outcome::UserCreated(UserId(3))),
         Ok(Outcome::RequestFiled(7)),
+        Ok(Outcome::TokenGenerated(vec![1; 80])),
+        Ok(Outcome::TrustAnchorRegistered(1)),
+        Ok(Outcome::Leased { uses: 5, until_ms: 9 }),
         Ok(Outcome::MemberAdded(NodeId(2))),
         Err(Refusal { ckr: CKR_USER_NOT_LOGGED_IN, message: "log in first".into() }),
     ];
-    charged.chain(others).map(|result| encode_result(&result)).collect()
+    distinct(charged.chain(others).map(|result| encode_result(&result)))
 }
 
 /// An object's metadata, and reading every attribute of it.
@@ -118,12 +137,53 @@ pub(super) fn record(data: &[u8]) -> bool {
     again.load(key, &written).expect("the state's own record loads");
     let _ = again.finish_load();
     assert_eq!(again.digest(), state.digest());
+    let is_lasting = state.lasting_digest() != State::new().lasting_digest();
+    assert!(!(is_session_record(key) && is_lasting), "a restore keeps no session record");
     true
 }
 
 pub(super) fn record_seeds() -> Vec<Vec<u8>> {
     let records = history::all().into_iter().flat_map(|history| history.disk.records);
-    records.map(|(key, value)| [short(&key), value].concat()).collect()
+    let records = records.chain(records_with_forgotten_replies());
+    distinct(records.map(|(key, value)| [short(&key), value].concat()))
+}
+
+/// A client that skips sequence numbers and acknowledges no reply, until the state forgets the oldest ones.
+fn records_with_forgotten_replies() -> Vec<(Vec<u8>, Vec<u8>)> {
+    let mut state = State::new();
+    for index in 1..=REMEMBERED_REPLIES_MAX as u64 + 2 {
+        let entry = Entry { sequence: 2 * index, ..Entry::of_system(Command::ConfirmClock) };
+        // A refusal is remembered too.
+        let _ = state.apply(LogIndex(index), entry);
+    }
+    state.records().collect()
+}
+
+/// Keys and records that `backup rescue` takes from a backup. Whether the cluster accepts or refuses them, its disk
+/// matches its memory afterwards.
+pub(super) fn object_set(data: &[u8]) -> bool {
+    static BACKUP: LazyLock<State> = LazyLock::new(|| history::with_keys().state);
+    let Ok(set) = decode_object_set(data) else { return false };
+    assert_eq!(decode_object_set(&encode_object_set(&set)).as_ref(), Ok(&set));
+    let (mut cluster, admin, _) = History::at_newest_level();
+    let plan = cluster.state.plan_rescue(&BACKUP, vec![set]).pop();
+    let Some(RescueStatus::Missing(set)) = plan.map(|item| item.status) else { return false };
+    let blobs = vec![vec![1]; set.objects.len()];
+    let result = cluster.apply(admin, LifecycleCommand::Rescue { set, blobs }.into());
+    cluster.disk.check(&cluster.state);
+    result.is_ok()
+}
+
+pub(super) fn object_set_seeds() -> Vec<Vec<u8>> {
+    let mut sets = history::with_keys().object_sets();
+    // Mutations seldom make a list longer than its limit.
+    let mut over_limit = sets[0].clone();
+    let leases =
+        (0..=LEASES_MAX as u64).map(|index| (LogIndex(index), UseLease { uses: 1, period_ms: 0 }));
+    over_limit.objects[0].ledger =
+        Some(UseLedger { leases: leases.collect(), ..UseLedger::default() });
+    sets.push(over_limit);
+    sets.iter().map(encode_object_set).collect()
 }
 
 const ORIGINS: [CreationMethod; 6] = [
@@ -167,7 +227,11 @@ pub(super) fn template(data: &[u8]) -> bool {
 }
 
 fn personality(byte: u8) -> Personality {
-    if byte & 1 == 0 { Personality::CloudHsm } else { Personality::Token }
+    match byte {
+        2 => Personality::SoftHsm2,
+        _ if byte & 1 == 0 => Personality::CloudHsm,
+        _ => Personality::Token,
+    }
 }
 
 pub(super) fn template_seeds() -> Vec<Vec<u8>> {
@@ -213,6 +277,12 @@ pub(super) fn template_seeds() -> Vec<Vec<u8>> {
         Attribute::new(CKA_APPLICATION, *b"app"),
         Attribute::new(CKA_VALUE, *b"data"),
     ];
+    let rsa_public = vec![
+        number(CKA_CLASS, CKO_PUBLIC_KEY),
+        number(CKA_KEY_TYPE, CKK_RSA),
+        number(CKA_MODULUS_BITS, 2048),
+    ];
+    let with = |template: &[Attribute], attribute| [template, &[attribute]].concat();
     let cases = [
         ([0, 0, 1], &secret),
         ([0, 1, 1], &secret),
@@ -224,6 +294,17 @@ pub(super) fn template_seeds() -> Vec<Vec<u8>> {
         ([3, 1, 0], &certificate),
         ([3, 0, 0], &data),
         ([5, 1, 2], &secret),
+        ([0, 2, 1], &secret),
+        ([3, 2, 0], &value),
+        ([2, 2, 4], &private),
+        ([1, 1, 0], &rsa_public),
+        ([3, 1, 0], &with(&data, flag(CKA_SIGN, false))),
+        ([3, 1, 0], &with(&value, number(CKA_VALUE_LEN, 39))),
+        ([3, 1, 0], &with(&value, Attribute::new(bip32::CKA_BIP32_CHAIN_CODE, [1; 32]))),
+        // Mutations seldom grow a template beyond a limit.
+        ([3, 1, 0], &with(&data, Attribute::new(CKA_LABEL, vec![1; LABEL_BYTES_MAX + 1]))),
+        ([3, 1, 0], &with(&data, Attribute::new(CKA_OBJECT_ID, vec![1; META_VALUE_BYTES_MAX + 1]))),
+        ([3, 1, 0], &vec![flag(CKA_TOKEN, true); TEMPLATE_ATTRIBUTES_MAX + 1]),
     ];
     let seeds =
         cases.map(|(head, template)| [&head[..], &attributes::encode_template(template)].concat());

@@ -1,64 +1,19 @@
-//! Histories of two clusters, one of each personality, with a command of every kind. They seed the vault's targets.
+//! A cluster from level 0 on, and a token: users, logins, objects, members, deletions and quorum requests.
 
 use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
-use cryptoki_sys::*;
-use strongroom_vault::attributes::{self, Attribute, CreationMethod};
 use strongroom_vault::lifecycle::{LifecycleCommand, NewOwner};
 use strongroom_vault::quorum::{Service, SignerChange, SignerKey};
 use strongroom_vault::requests::{QuorumScope, RequestCommand, RequestTerms, signed_message};
 use strongroom_vault::{
-    Actor, ClientId, Command, Endorsement, Entry, Handle, JoinPolicy, KeyPermissions, LogIndex,
-    LoginId, Member, NamedApprovers, NewObject, NodeId, ObjectId, ObjectMetadata, Outcome,
-    PasswordVerifier, Personality, Role, State, UserId,
+    Actor, Command, Endorsement, Handle, JoinPolicy, KeyPermissions, LoginId, Member,
+    NamedApprovers, NewObject, NodeId, ObjectId, ObjectMetadata, Outcome, Personality, Role,
 };
 
-use crate::disk::Disk;
+use super::{History, aes, charge, member, verifier};
 
-/// The entries and their resulting state.
-#[derive(Default)]
-pub(super) struct History {
-    pub(super) entries: Vec<Entry>,
-    pub(super) state: State,
-    pub(super) disk: Disk,
-}
-
-/// Both histories.
-pub(super) fn all() -> [History; 2] {
-    [cloudhsm(), token()]
-}
-
-/// Metadata of an AES key of the personality's defaults, a token object.
-pub(super) fn aes(personality: Personality) -> ObjectMetadata {
-    let template = [
-        Attribute::boolean(CKA_TOKEN, true),
-        Attribute::number(CKA_VALUE_LEN, 32),
-        Attribute::new(CKA_LABEL, *b"label"),
-        Attribute::new(CKA_ID, [1, 2, 3]),
-        Attribute::boolean(CKA_ENCRYPT, true),
-        Attribute::new(CKA_ALLOWED_MECHANISMS, CKM_AES_GCM.to_le_bytes()),
-    ];
-    let (class, key_type) = (Some(CKO_SECRET_KEY), Some(CKK_AES));
-    let mechanism = Some(CKM_AES_KEY_GEN);
-    attributes::draft(CreationMethod::Generate, personality, class, key_type, mechanism, &template)
-        .map(|draft| ObjectMetadata { size_bits: 256, check_value: Some([1, 2, 3]), ..draft.meta })
-        .expect("a template that programs use")
-}
-
-fn cloudhsm() -> History {
-    let mut history = History::default();
-    history.begin(Personality::CloudHsm);
-    history.must(
-        Actor::System,
-        Command::InitialiseCluster { cluster_certificate: vec![0x30, 1], trust_anchor: vec![2; 9] },
-    );
-    history.must(Actor::Anonymous, Command::ActivateCluster { verifier: verifier() });
-    let admin = history.login("admin", Role::Admin);
-    for name in ["alice", "bob"] {
-        let (name, role) = (name.to_owned(), Role::CryptoUser);
-        history.must(admin, Command::CreateUser { name, role, verifier: verifier(), factor: None });
-    }
-    let alice = history.login("alice", Role::CryptoUser);
+pub(super) fn cloudhsm() -> History {
+    let (mut history, admin, alice) = History::activated();
     history.objects(alice, Personality::CloudHsm);
     history.must(Actor::Anonymous, charge("nobody"));
     history.must(Actor::Anonymous, charge("alice"));
@@ -79,9 +34,8 @@ fn cloudhsm() -> History {
     history
 }
 
-fn token() -> History {
-    let mut history = History::default();
-    history.begin(Personality::Token);
+pub(super) fn token(personality: Personality) -> History {
+    let mut history = History::created(personality);
     let init = |so_epoch| Command::InitToken {
         label: b"a token                         ".to_vec(),
         so_verifier: verifier(),
@@ -91,54 +45,13 @@ fn token() -> History {
     let so = history.login("so", Role::Admin);
     history.must(so, Command::InitPin { verifier: verifier() });
     let user = history.login("user", Role::CryptoUser);
-    history.objects(user, Personality::Token);
+    history.objects(user, personality);
     let (_, epoch) = history.user("so");
     history.must(Actor::Anonymous, init(epoch));
     history
 }
 
 impl History {
-    fn begin(&mut self, personality: Personality) {
-        let cluster_id = "cluster-abcdefg2345".to_owned();
-        let create = Command::CreateCluster {
-            masking_domain: [7; 16],
-            cluster_id,
-            personality,
-            join_policy: JoinPolicy::Automatic,
-        };
-        self.must(Actor::System, create);
-    }
-
-    /// Applies an entry that is accepted.
-    fn must(&mut self, actor: Actor, command: Command) -> Outcome {
-        let sequence = self.entries.len() as u64 + 1;
-        let entry = Entry {
-            time_ms: 1_700_000_000_000 + sequence,
-            client: ClientId([9; 16]),
-            sequence,
-            lowest_unanswered: sequence,
-            actor,
-            command,
-        };
-        self.entries.push(entry.clone());
-        let (result, changes) = self.state.apply(LogIndex(sequence), entry);
-        self.disk.write(changes);
-        result.expect("an entry of a right history")
-    }
-
-    fn user(&self, name: &str) -> (UserId, u64) {
-        self.state.user_by_name(name).map(|user| (user.id, user.epoch)).expect("a known user")
-    }
-
-    fn login(&mut self, name: &str, role: Role) -> Actor {
-        self.must(Actor::Anonymous, Command::ChargeLogin { name: name.to_owned(), role });
-        let (user, epoch) = self.user(name);
-        match self.must(Actor::Anonymous, Command::OpenLogin { user, epoch, client_key: [7; 32] }) {
-            Outcome::LoginOpened(login) => Actor::Login(login),
-            other => panic!("no login: {other:?}"),
-        }
-    }
-
     fn close(&mut self, actor: Actor) {
         if let Actor::Login(login) = actor {
             self.must(actor, Command::CloseLogins { logins: vec![login, LoginId(u64::MAX)] });
@@ -208,10 +121,7 @@ impl History {
         self.must(Actor::System, Command::RaiseLevel { level });
         self.must(admin, LifecycleCommand::SetDeletionPolicy { keep_seconds: 60 }.into());
         let (name, role) = (|| "carol".to_owned(), Role::CryptoUser);
-        self.must(
-            admin,
-            Command::CreateUser { name: name(), role, verifier: verifier(), factor: None },
-        );
+        self.create_user(admin, &name());
         let (handle, keys) = (Handle::FIRST, || vec![Handle::FIRST]);
         self.must(owner, Command::DestroyObject { handle });
         self.must(
@@ -241,7 +151,7 @@ impl History {
             signers.iter().zip(&keys).map(|((_, name, _), key)| (self.user(name).0, spki(key))),
         );
         let (user, meta) = (self.user("alice").0, aes(Personality::CloudHsm));
-        let objects = vec![NewObject { id: ObjectId([3; 16]), owner: user, meta, blob: vec![3] }];
+        let objects = vec![self.new_object(3, meta)];
         let access =
             KeyPermissions { manage_quorum: 2, approvers: approvers.clone(), ..Default::default() };
         let created = self.must(owner, Command::CreateShared { objects, access });
@@ -275,9 +185,7 @@ impl History {
     /// Registers a key that approves requests.
     fn register(&mut self, actor: Actor, name: &str, role: Role) -> Ed25519KeyPair {
         let signer = Ed25519KeyPair::from_seed_unchecked(&[role as u8; 32]).expect("a seed");
-        let (service, key, nonce) = (Service::Registration, Handle(0), [4; 16]);
-        let token = self.must(actor, Command::GenerateToken { service, key, nonce });
-        let Outcome::TokenGenerated(approval_data) = token else { panic!("no token: {token:?}") };
+        let approval_data = self.generate_token(actor, Service::Registration);
         let signature = signer.sign(&approval_data).as_ref().to_vec();
         let key = SignerKey { public_key: spki(&signer), approval_data, signature };
         let (name, change) = (name.to_owned(), SignerChange::Register { key, mfa: false });
@@ -305,30 +213,6 @@ impl History {
     }
 }
 
-fn member(number: u8) -> Member {
-    Member {
-        node: NodeId(0),
-        hsm_id: format!("hsm-abcdefg234{number}"),
-        witness: false,
-        address: format!("127.0.{number}.10"),
-        address_v6: None,
-        port_offset: 0,
-        zone: "strongroom-1a".to_owned(),
-        device_key: vec![number; 91],
-        sealing_key: vec![number; 32],
-        level: 1,
-        name: String::new(),
-    }
-}
-
 fn spki(key: &Ed25519KeyPair) -> Vec<u8> {
     key.public_key().as_der().expect("a public key encodes").as_ref().to_vec()
-}
-
-fn charge(name: &str) -> Command {
-    Command::ChargeLogin { name: name.to_owned(), role: Role::CryptoUser }
-}
-
-fn verifier() -> PasswordVerifier {
-    PasswordVerifier(b"$argon2id$v=19$m=19456,t=2,p=1$c2FsdHNhbHQ$AAAA".to_vec())
 }
