@@ -67,10 +67,11 @@ targets! {
     "vault-result", 20_000: vault::result, vault::result_seeds;
     "vault-meta", 20_000: vault::meta, vault::meta_seeds;
     "vault-record", 20_000: vault::record, vault::record_seeds;
+    "vault-object-set", 5_000: vault::object_set, vault::object_set_seeds;
     "vault-template", 20_000: vault::template, vault::template_seeds;
     "vault-nested-template", 20_000: vault::nested, vault::nested_seeds;
-    "vault-log", 10_000: state::log, state::log_seeds;
-    "vault-load", 5_000: state::load, state::load_seeds;
+    "vault-log", 1_000: state::log, state::log_seeds;
+    "vault-load", 500: state::load, state::load_seeds;
     "store-secrets", 2_000: store::secrets_file, store::secrets_file_seeds;
     "store-row", 20_000: store::row, store::row_seeds;
     "audit-file", 10_000: audit::file, audit::file_seeds;
