@@ -5,13 +5,15 @@ use std::sync::OnceLock;
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
+use strongroom_pki::Certificate;
 
 use crate::fixed;
 
-const SEQUENCE: u8 = 0x30;
+pub(crate) const SEQUENCE: u8 = 0x30;
 const BIT_STRING: u8 = 0x03;
 /// ecdsa-with-SHA256, as an AlgorithmIdentifier.
-const ECDSA_SHA256: [u8; 12] = [SEQUENCE, 10, 6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
+pub(crate) const ECDSA_SHA256: [u8; 12] =
+    [SEQUENCE, 10, 6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
 
 /// A P-256 key that signs certificates.
 pub(crate) struct Signer(EcdsaKeyPair);
@@ -52,6 +54,20 @@ pub(crate) fn signed_part(certificate: &[u8]) -> Option<&[u8]> {
     let content = certificate.get(header..)?.get(..length)?;
     let (inner_header, inner_length) = self::header(content)?;
     content.get(..inner_header.checked_add(inner_length)?)
+}
+
+/// A certificate's signature, which follows its signed part and its algorithm. `None` if it is malformed.
+pub(crate) fn signature_of(certificate: &[u8]) -> Option<&[u8]> {
+    let rest = certificate.get(header(certificate)?.0 + signed_part(certificate)?.len()..)?;
+    let (algorithm_header, algorithm_length) = header(rest)?;
+    let bit_string = rest.get(algorithm_header + algorithm_length..)?;
+    // The first byte of a bit string counts its unused bits.
+    bit_string.get(header(bit_string)?.0 + 1..)
+}
+
+/// The SubjectPublicKeyInfo of a valid certificate.
+pub(crate) fn public_key(certificate: &[u8]) -> Vec<u8> {
+    Certificate::from_der(certificate).expect("a certificate").public_key
 }
 
 /// Bytes of an element's header, and of its content.

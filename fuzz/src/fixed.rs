@@ -26,5 +26,13 @@ pub(crate) const RSA_2048: &[u8] = include_bytes!("fixed/rsa_2048.p8");
 /// The cluster's certificate under [`RSA_CA`], X.509 v3.
 pub(crate) const RSA_CLUSTER: &[u8] = include_bytes!("fixed/rsa_cluster.der");
 
+/// A self-signed certificate for each allowed pair of key type and signature algorithm, PEM. The common name states
+/// both. The private keys were discarded.
+pub(crate) const ALLOWED_ROOTS: &[u8] = include_bytes!("fixed/allowed_roots.pem");
+/// The same for keys and algorithms that are not allowed.
+pub(crate) const REFUSED_ROOTS: &[u8] = include_bytes!("fixed/refused_roots.pem");
+/// A certificate request that is signed with RSA and SHA-1, DER.
+pub(crate) const SHA1_REQUEST: &[u8] = include_bytes!("fixed/sha1_request.der");
+
 /// A time at which all of them are valid, in seconds since 1970: the year 2030.
 pub(crate) const NOW: u64 = 1_893_456_000;

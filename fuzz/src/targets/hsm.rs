@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use strongroom_crypto::Key;
+use strongroom_crypto::{Key, SecretBytes};
 use strongroom_hsm::fuzzing::{self, BackupRecipients, Issuer};
 use strongroom_wire::frame;
 use strongroom_wire::limits::FRAME_BYTES_BEFORE_ATTACH_MAX;
@@ -158,12 +158,24 @@ fn recipients() -> &'static BackupRecipients {
 }
 
 pub(super) fn backup_seeds() -> Vec<Vec<u8>> {
-    let secrets = strongroom_store::ClusterSecrets::generate().expect("new secrets").to_bytes();
+    let secrets = strongroom_store::ClusterSecrets::generate().expect("new secrets");
+    let of_cluster = |version, excludes_clones| {
+        let key = SecretBytes::copied(&BACKUP_KEY);
+        let file = fuzzing::backup_of_cluster(version, &secrets, excludes_clones, &key);
+        let file = file.expect("a backup");
+        let origin = strongroom_hsm::is_backup_of_appliances(&file[..], &key);
+        assert_eq!(origin.ok(), Some(excludes_clones));
+        [BACKUP_KEY.to_vec(), file].concat()
+    };
     let header = recipients().header().expect("a header");
     assert_eq!(recipients().open(&header).len(), 3);
     vec![
-        fuzzing::backup_of(&[secrets.as_bytes(), b"one", b"two"]),
+        fuzzing::backup_of(&[secrets.to_bytes().as_bytes(), b"one", b"two"]),
         fuzzing::backup_of(&[b"alone"]),
         [BACKUP_KEY.to_vec(), header].concat(),
+        // The parts authenticate the version, so no mutation can change it.
+        of_cluster("0.4.0", false),
+        of_cluster("0.5.0", false),
+        of_cluster("0.5.0", true),
     ]
 }

@@ -24,5 +24,9 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
     kit.save(&path, &names.map(|it| SecretBytes::copied(it.as_bytes()))).expect("its files");
     let text = std::fs::read_to_string(share_path(&path, "a")).expect("a share");
     let base64: String = text.lines().filter(|it| !it.starts_with('-')).collect();
-    vec![pem::base64(&base64).expect("Base64")[HEADER_BYTES..].to_vec(), text.into()]
+    // Of a whole kit, the parser reads only the magic. The other bytes yield every Base64 character.
+    let sealed = Vec::from_iter(b"SRSEAL".iter().copied().chain(0..=u8::MAX));
+    let whole = pem::encode("STRONGROOM RECOVERY KIT", &sealed);
+    let body = pem::base64(&base64).expect("Base64")[HEADER_BYTES..].to_vec();
+    vec![body, text.into(), whole.into(), sealed]
 }

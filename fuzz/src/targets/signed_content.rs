@@ -2,6 +2,7 @@
 
 use strongroom_pki::SignedContent;
 
+use crate::certificates::signed_part;
 use crate::fixed::{CA, CLUSTER, LEAF, RSA_CA};
 
 /// The signed part of a CRL with one entry.
@@ -25,18 +26,9 @@ pub(super) fn parse(data: &[u8]) -> bool {
 }
 
 pub(super) fn seeds() -> Vec<Vec<u8>> {
-    let certificates = [CA, CLUSTER, LEAF, RSA_CA].map(signed_part);
+    let certificates =
+        [CA, CLUSTER, LEAF, RSA_CA].map(|der| signed_part(der).expect("a certificate"));
     let seeds = Vec::from_iter(certificates.into_iter().chain([CRL, CSR]).map(<[u8]>::to_vec));
     assert!(seeds.iter().all(|seed| parse(seed)));
     seeds
-}
-
-/// The first element of a certificate that is longer than 255 bytes.
-fn signed_part(certificate: &[u8]) -> &[u8] {
-    let content = &certificate[4..];
-    match *content {
-        [0x30, 0x81, length, ..] => &content[..3 + usize::from(length)],
-        [0x30, 0x82, high, low, ..] => &content[..4 + usize::from(u16::from_be_bytes([high, low]))],
-        _ => panic!("a fixed certificate is malformed"),
-    }
 }

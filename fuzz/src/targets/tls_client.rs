@@ -1,10 +1,14 @@
 //! What a TLS client presents before it is trusted: its chain, and its signature over the handshake.
 
-use strongroom_hsm::fuzzing::client_chain_at;
-use strongroom_pki::Certificate;
-use strongroom_pki::tls::fuzzing::tls12_signature;
+use std::sync::LazyLock;
 
-use crate::certificates::{ca, cluster, signed_part};
+use strongroom_hsm::fuzzing::{accepts_client, client_verifier};
+use strongroom_pki::tls::TlsVerifier;
+use strongroom_pki::tls::fuzzing::tls12_signature;
+use strongroom_vault::{Command, State};
+
+use super::history::History;
+use crate::certificates::{ca, cluster, pem, public_key, signed_part};
 use crate::fixed;
 use crate::input::{Fields, framed, frames, long};
 
@@ -31,7 +35,7 @@ pub(super) fn handshake(data: &[u8]) -> bool {
         3 => signature(Fields(rest)),
         _ => {
             let chain: Vec<_> = frames(rest).map(<[u8]>::to_vec).collect();
-            if !is_trusted(&chain) {
+            if !(is_trusted(&chain) | is_pinned(&chain)) {
                 return false;
             }
             let leaf = signed_part(&chain[0]);
@@ -42,7 +46,26 @@ pub(super) fn handshake(data: &[u8]) -> bool {
 }
 
 fn is_trusted(chain: &[Vec<u8>]) -> bool {
-    [fixed::CA, fixed::RSA_CA].into_iter().any(|anchor| client_chain_at(chain, anchor, fixed::NOW))
+    static VERIFIER: LazyLock<TlsVerifier> =
+        LazyLock::new(|| client_verifier(&state_with_anchors()));
+    accepts_client(&VERIFIER, chain, fixed::NOW)
+}
+
+/// The ports for peers and for the provisioner parse the client's own certificate, and compare it with a pin.
+fn is_pinned(chain: &[Vec<u8>]) -> bool {
+    static VERIFIER: LazyLock<TlsVerifier> =
+        LazyLock::new(|| TlsVerifier::accepting(|shown| shown.der() == fixed::LEAF));
+    accepts_client(&VERIFIER, chain, fixed::NOW)
+}
+
+/// A cluster with both customerCAs as trust anchors.
+fn state_with_anchors() -> State {
+    let (mut history, admin, _) = History::at_newest_level();
+    for anchor in [fixed::CA, fixed::RSA_CA] {
+        let register = Command::RegisterTrustAnchor { certificate: pem(anchor) };
+        history.apply(admin, register).expect("a new trust anchor");
+    }
+    history.state
 }
 
 /// The scheme, the key, the signature and the message. The cluster's key has signed one message only.
@@ -55,10 +78,6 @@ fn signature(mut fields: Fields<'_>) -> bool {
     is_valid
 }
 
-fn public_key(certificate: &[u8]) -> Vec<u8> {
-    Certificate::from_der(certificate).expect("a certificate").public_key
-}
-
 pub(super) fn handshake_seeds() -> Vec<Vec<u8>> {
     let chain = |certificates: &[&[u8]]| [&[0][..], &framed(certificates)].concat();
     let part = |kind, der| [&[kind][..], signed_part(der).expect("a certificate")].concat();
@@ -68,6 +87,7 @@ pub(super) fn handshake_seeds() -> Vec<Vec<u8>> {
     };
     vec![
         chain(&[fixed::CLUSTER]),
+        chain(&[fixed::LEAF]),
         chain(&[fixed::AUDIT, fixed::RSA_CLUSTER]),
         chain(&[fixed::AUDIT, fixed::CA, fixed::LEAF, fixed::CLUSTER]),
         part(1, fixed::AUDIT),

@@ -1,14 +1,18 @@
 //! Entry points for the fuzz targets: what a provisioner, an owner and any peer can send.
 
-use std::time::SystemTime;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
 use rcgen::SigningKey as _;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier as _;
+use strongroom_pki::tls::TlsVerifier;
 use strongroom_wire::admin::{DEVICE_CONTEXT, DeviceStatement, SignedDevice};
 use strongroom_wire::read_buffer::ReadBuffer;
 
-pub use crate::backup::fuzzing::BackupRecipients;
-use crate::certificates::client_chain::{anchor_of, check_trust_anchor};
+pub use crate::backup::fuzzing::{BackupRecipients, backup_of_cluster};
+use crate::certificates::client_chain::{ClientAnchors, anchor_of, check_trust_anchor, verifier};
 use crate::certificates::{
     CertificateError, CertificateRole, LeafContent, P256Key, check_owner, device_certificate,
     pem_certificate, public_key_of,
@@ -153,6 +157,21 @@ pub fn client_chain(chain: &[Vec<u8>], trust_anchor: &[u8]) -> bool {
 pub fn client_chain_at(chain: &[Vec<u8>], trust_anchor: &[u8], now: u64) -> bool {
     let Ok(anchor) = strongroom_pki::Certificate::from_der(trust_anchor) else { return false };
     anchor_of(&[(1, &anchor)], chain, now).is_ok()
+}
+
+/// The verifier of port 2223, for the trust anchors of this state.
+#[must_use]
+pub fn client_verifier(state: &strongroom_vault::State) -> TlsVerifier {
+    verifier(Arc::new(ClientAnchors::of(state)))
+}
+
+/// Passes a client's chain (DER, its own certificate first) to a verifier, as rustls does in a handshake.
+#[must_use]
+pub fn accepts_client(verifier: &TlsVerifier, chain: &[Vec<u8>], now: u64) -> bool {
+    let chain: Vec<_> = chain.iter().map(|der| CertificateDer::from(der.as_slice())).collect();
+    let Some((leaf, rest)) = chain.split_first() else { return false };
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
+    verifier.verify_client_cert(leaf, rest, now).is_ok()
 }
 
 /// Whether an admin could register this chain (PEM) as a trust anchor.

@@ -6,7 +6,7 @@ use strongroom_crypto::sealing::SealingKeyPair;
 use strongroom_store::ClusterSecrets;
 
 use super::BackupDescription;
-use super::format::{self, BackupHeader};
+use super::format::{self, BackupHeader, PartKey};
 use super::recipients::{self, CLUSTER, MEMBERS, REGION};
 
 /// A region's key and a cluster's secrets, to which one backup key is sealed.
@@ -69,4 +69,22 @@ impl BackupRecipients {
         });
         opened.collect()
     }
+}
+
+/// A backup that this version of a cluster has made for itself, with its secrets as the only part. `None` if the
+/// backend fails.
+#[must_use]
+pub fn backup_of_cluster(
+    version: &str,
+    secrets: &ClusterSecrets,
+    excludes_clones: bool,
+    key: &SecretBytes,
+) -> Option<Vec<u8>> {
+    let (level, version) = (format::LEVEL, version.to_owned());
+    let description = BackupDescription { level, version, ..BackupDescription::default() };
+    let description = description.encode_to_vec();
+    let hash = format::hash(&description);
+    let recipient = recipients::for_cluster(secrets, excludes_clones, &hash, key).ok()?;
+    let part = PartKey::new(key, hash).ok()?.seal(secrets.to_bytes().as_bytes(), true);
+    Some([BackupHeader::encode(&description, vec![recipient]), part].concat())
 }
