@@ -120,7 +120,7 @@ fn check(reply: &Reply, sequence: u64) {
 
 /// The codes that blame the caller or the request. CKR_GENERAL_ERROR and CKR_DEVICE_ERROR are not among them: no
 /// request may bring an HSM to those.
-const STATUSES: [u64; 51] = [
+const STATUSES: [u64; 52] = [
     CKR_ACTION_PROHIBITED,
     CKR_ARGUMENTS_BAD,
     CKR_ATTRIBUTE_READ_ONLY,
@@ -146,6 +146,7 @@ const STATUSES: [u64; 51] = [
     CKR_MECHANISM_INVALID,
     CKR_MECHANISM_PARAM_INVALID,
     CKR_OBJECT_HANDLE_INVALID,
+    CKR_PARAMETER_SET_NOT_SUPPORTED,
     CKR_PIN_INCORRECT,
     CKR_PIN_INVALID,
     CKR_PIN_LEN_RANGE,
