@@ -7,6 +7,7 @@ mod audit;
 mod audit_records;
 mod aws;
 mod certificate_files;
+mod chains;
 mod client;
 mod connection;
 mod control_plane;
@@ -97,6 +98,7 @@ targets! {
     "bip32-xpub", 10_000: wallets::xpub, wallets::xpub_seeds;
     "engine-ticket", 5_000: engine::ticket, engine::ticket_seeds;
     "certificate-files", 10_000: certificate_files::read, certificate_files::seeds;
+    "certificate-chains", 2_000: chains::verify, chains::seeds;
     "signed-content", 5_000: signed_content::parse, signed_content::seeds;
     "login-token", 5_000: tokens::token, tokens::token_seeds;
     "issuer-keys", 5_000: tokens::key_set, tokens::key_set_seeds;
