@@ -38,11 +38,15 @@ pub(crate) fn scratch() -> Result<OwnedPointer<sys::BN_CTX>, BackendError> {
     unsafe { OwnedPointer::new(sys::BN_CTX_new()) }
 }
 
-/// Big-endian bytes of a number, without leading zeros.
+/// Big-endian bytes of a number, without leading zeros. Null is an error: aws-lc's getters return it for a number that
+/// a key lacks.
 ///
 /// # Safety
-/// `number` is valid.
+/// `number` is null or valid.
 pub(super) unsafe fn to_bytes(number: *const sys::BIGNUM) -> Result<SecretBytes, BackendError> {
+    if number.is_null() {
+        return Err(BackendError);
+    }
     // SAFETY: the number is valid by this function's contract.
     let length = unsafe { sys::BN_num_bytes(number) } as usize;
     // The formats of RSA keys show each number's length.

@@ -160,7 +160,7 @@ impl EcKey {
         let key = Self::empty(curve)?;
         // SAFETY: all objects are valid; key and point are ours and not shared yet, and the key
         // copies the point. EC_POINT_oct2point refuses a point off the curve, and
-        // EC_KEY_set_public_key the one at infinity.
+        // it or EC_KEY_set_public_key the one at infinity.
         unsafe {
             let point = OwnedPointer::new(sys::EC_POINT_new(key.group()))?;
             ok(sys::EC_POINT_oct2point(

@@ -157,9 +157,9 @@ impl RsaKey {
         Ok(unsafe { bn::to_bytes(sys::RSA_get0_n(self.as_ptr()))? }.into_plain())
     }
 
-    /// The public exponent, big-endian.
+    /// The public exponent, big-endian. aws-lc parses a private key that has only n and d, as Java writes some.
     pub(crate) fn public_exponent(&self) -> Result<Vec<u8>, BackendError> {
-        // SAFETY: no constructor here makes a key without a public exponent.
+        // SAFETY: the key is valid; the number is null or lives as long as the key.
         Ok(unsafe { bn::to_bytes(sys::RSA_get0_e(self.as_ptr()))? }.into_plain())
     }
 
@@ -175,7 +175,7 @@ impl RsaKey {
                 RsaComponent::Exponent2 => sys::RSA_get0_dmq1(self.as_ptr()),
                 RsaComponent::Coefficient => sys::RSA_get0_iqmp(self.as_ptr()),
             };
-            if number.is_null() { Err(BackendError) } else { bn::to_bytes(number) }
+            bn::to_bytes(number)
         }
     }
 

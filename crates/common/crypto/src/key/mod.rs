@@ -247,8 +247,8 @@ impl Key {
         .map_err(Error::backend("writing PKCS#8"))
     }
 
-    /// A private key from PKCS#8 DER, all of which must be the key. An RSA key without its primes
-    /// is completed; a curve or algorithm that isn't offered is [`Error::KeyInvalid`].
+    /// A private key from PKCS#8 DER, all of which must be the key. An RSA key without its primes, and
+    /// a curve or algorithm that isn't offered, are [`Error::KeyInvalid`].
     pub fn from_pkcs8(der: &[u8]) -> Result<Self, Error> {
         KeyRange::Standard.parse_pkcs8(der)
     }

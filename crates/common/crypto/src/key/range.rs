@@ -16,6 +16,9 @@ use crate::backend::pkey::{self, AnyKey};
 use crate::mechanism::{RSA_BITS_MAX, RSA_BITS_MIN_TOKEN};
 use crate::{Curve, CustomCurve, Error, Scheme};
 
+/// RSA-16384, the largest key, has 9.3 KB. aws-lc divides by an RSA key's numbers bit by bit, whatever their length.
+const PKCS8_BYTES_MAX: usize = 32 * 1024;
+
 /// A set of key types, sizes and curves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyRange {
@@ -84,6 +87,9 @@ impl KeyRange {
 
     /// As [`Key::from_pkcs8`].
     pub fn parse_pkcs8(self, der: &[u8]) -> Result<Key, Error> {
+        if der.len() > PKCS8_BYTES_MAX {
+            return Err(Error::KeyInvalid);
+        }
         if let Some(key) = self
             .if_softhsm2(|| finite_field::from_pkcs8(der).or_else(|| custom_ec::from_pkcs8(der)))
         {

@@ -79,8 +79,8 @@ fn check_public(range: KeyRange, modulus: &[u8], public_exponent: &[u8]) -> Resu
 
 /// Checks a key that the backend parsed.
 fn check_parsed(range: KeyRange, key: &RsaKey) -> Result<(), Error> {
-    let read = Error::backend("reading an RSA key");
-    check_public(range, &key.modulus().map_err(&read)?, &key.public_exponent().map_err(&read)?)
+    let modulus = key.modulus().map_err(Error::backend("reading an RSA key"))?;
+    check_public(range, &modulus, &key.public_exponent().map_err(|_| Error::KeyInvalid)?)
 }
 
 impl RsaPrivate {
@@ -134,37 +134,22 @@ impl RsaPrivate {
         .map_err(|_| Error::KeyInvalid)
     }
 
+    /// Reads a stored key. Its private exponent is not checked, because 0.4.0 stored any.
     pub(super) fn from_der(der: &[u8]) -> Result<Self, Error> {
-        Self::checked(
-            KeyRange::SoftHsm2,
-            RsaKey::from_private_der(der).map_err(|_| Error::KeyInvalid)?,
-        )
+        let key = RsaKey::from_private_der(der).map_err(|_| Error::KeyInvalid)?;
+        check_parsed(KeyRange::SoftHsm2, &key)?;
+        Ok(Self::adopt(key))
     }
 
-    /// Accepts a key that the backend parsed, completing it if it came without primes.
+    /// Accepts a new key that the backend parsed. If it has a public exponent, it has all its numbers, and they agree.
     pub(super) fn checked(range: KeyRange, key: RsaKey) -> Result<Self, Error> {
         check_parsed(range, &key)?;
-        let complete = key.part(RsaComponent::Coefficient).is_ok_and(|number| !number.is_empty());
-        if complete {
-            return Ok(Self::adopt(key));
+        // aws-lc parses a private exponent that is longer than the modulus, but can't use it.
+        let exponent = key.part(RsaComponent::PrivateExponent).map_err(|_| Error::KeyInvalid)?;
+        if exponent.len() > key.size() {
+            return Err(Error::KeyInvalid);
         }
-        let read = Error::backend("reading an RSA key");
-        Self::import(
-            range,
-            &RsaImport {
-                modulus: &key.modulus().map_err(&read)?,
-                public_exponent: &key.public_exponent().map_err(&read)?,
-                private_exponent: key
-                    .part(RsaComponent::PrivateExponent)
-                    .map_err(|_| Error::KeyInvalid)?
-                    .as_bytes(),
-                prime_1: None,
-                prime_2: None,
-                exponent_1: None,
-                exponent_2: None,
-                coefficient: None,
-            },
-        )
+        Ok(Self::adopt(key))
     }
 
     pub(super) fn parts(&self) -> Result<RsaParts, Error> {

@@ -344,6 +344,31 @@ fn points_off_the_curve_are_refused() {
     }
 }
 
+/// Adding a multiple of (p - 1)(q - 1) to the private exponent leaves a key consistent.
+#[test]
+fn oversized_private_exponent_is_refused_unless_it_was_stored() {
+    use der::asn1::{AnyRef, UintRef};
+    use der::{Decode as _, Encode as _, Tag};
+    use num_bigint::BigUint;
+
+    let key = rsa_2048();
+    let (pkcs1, pkcs8) = (stored(&key), key.to_pkcs8().expect("private"));
+    let numbers = Vec::<UintRef<'_>>::from_der(&pkcs1).expect("PKCS#1");
+    let [d, p, q] = [3, 4, 5].map(|at| BigUint::from_bytes_be(numbers[at].as_bytes()));
+    let longer = (d + (((p - 1u8) * (q - 1u8)) << 64u32)).to_bytes_be();
+    let mut numbers = numbers.clone();
+    numbers[3] = UintRef::new(&longer).expect("a number");
+    let oversized = numbers.to_der().expect("DER");
+    let parse = |pkcs1: &[u8]| {
+        let mut fields = Vec::<AnyRef<'_>>::from_der(pkcs8.as_bytes()).expect("PKCS#8");
+        fields[2] = AnyRef::new(Tag::OctetString, pkcs1).expect("a field");
+        Key::from_pkcs8(&fields.to_der().expect("DER"))
+    };
+    works(&parse(&pkcs1).expect("unchanged"));
+    assert_eq!(invalid(parse(&oversized)), Error::KeyInvalid);
+    assert!(Key::from_stored(KeyKind::RsaPrivate, &oversized).is_ok());
+}
+
 /// An X448 key, as RFC 8410 has it, of an algorithm that isn't offered.
 #[test]
 fn pkcs8_of_other_algorithms_is_refused() {

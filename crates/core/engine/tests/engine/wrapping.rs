@@ -72,6 +72,32 @@ fn private_keys_travel_as_pkcs8_and_must_be_what_the_template_says() {
     assert_eq!(alice.refused(request), CKR_WRAPPED_KEY_LEN_RANGE);
 }
 
+/// aws-lc parses the first of these keys, and leaves its public exponent null.
+#[test]
+fn rsa_key_without_primes_is_not_unwrapped() {
+    let hsm = Hsm::active();
+    let mut alice = hsm.alice();
+    let wrapping = wrapping_key(&mut alice);
+    let padded = || mechanism(CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD);
+    let (secret, generic) = (number(CKO_SECRET_KEY), number(CKK_GENERIC_SECRET));
+    let (private, rsa) = (number(CKO_PRIVATE_KEY), number(CKK_RSA));
+    for exponent in [0, 3] {
+        let header = b"\x30\x31\x02\x01\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00\x04\x1d\x30\x1b";
+        let numbers = [0, 33, exponent, 7, 0, 0, 0, 0, 0].map(|it| [0x02, 1, it]);
+        let pkcs8 = [header, numbers.as_flattened()].concat();
+        let source = alice.object(create(&[
+            (CKA_CLASS, &secret),
+            (CKA_KEY_TYPE, &generic),
+            (CKA_EXTRACTABLE, TRUE),
+            (CKA_VALUE, &pkcs8),
+        ]));
+        let wrapped = alice.bytes(wrap(wrapping, padded(), source));
+        let request =
+            unwrap(wrapping, padded(), &wrapped, &[(CKA_CLASS, &private), (CKA_KEY_TYPE, &rsa)]);
+        assert_eq!(alice.refused(request), CKR_WRAPPED_KEY_INVALID);
+    }
+}
+
 #[test]
 fn gcm_wrapping_gives_its_iv_back() {
     let hsm = Hsm::active();
