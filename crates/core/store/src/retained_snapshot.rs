@@ -115,10 +115,9 @@ pub(crate) fn read(
     if head.kept == 0 {
         return Ok(None);
     }
-    let wrong = || Error::tampered("meta", NAME, "the data cannot be decoded");
     let row = meta_row(connection, opener, NAME, head.kept)?;
-    let row = RetainedSnapshotRow::decode(row.as_bytes()).map_err(|_| wrong())?;
-    let position = row.position.ok_or_else(wrong)?;
+    let (position, row) = parse_row(row.as_bytes())
+        .ok_or_else(|| Error::tampered("meta", NAME, "the data cannot be decoded"))?;
     let name = file_name(head.kept);
     let path = folder.join(&name);
     let other = |reason| Error::tampered("file", &name, reason);
@@ -132,10 +131,14 @@ pub(crate) fn read(
     Ok(Some(RetainedSnapshot { path, position, membership, secrets }))
 }
 
+fn parse_row(bytes: &[u8]) -> Option<(LogPosition, RetainedSnapshotRow)> {
+    let row = RetainedSnapshotRow::decode(bytes).ok()?;
+    Some((row.position?, row))
+}
+
 /// A valid row, encoded again.
 pub(crate) fn rewritten(bytes: &[u8]) -> Option<Vec<u8>> {
-    let row = RetainedSnapshotRow::decode(bytes).ok()?;
-    row.position.map(|_| row.encode_to_vec())
+    parse_row(bytes).map(|(_, row)| row.encode_to_vec())
 }
 
 /// A file's length and SHA-256.
