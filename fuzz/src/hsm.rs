@@ -11,8 +11,8 @@ use strongroom_crypto::{Curve, Key, SecretBytes};
 use strongroom_engine::{Channel, Connection, Engine, EngineSecrets, HsmIdentity, Options, UseLog};
 use strongroom_vault::attributes::Attribute as Given;
 use strongroom_vault::{
-    Actor, ClientId, Command, CommittedEntry, Entry, JoinPolicy, LogIndex, ObjectId, Personality,
-    ReplicationError, Replicator, SharedState,
+    Actor, ClientId, Command, CommittedEntry, Entry, JoinPolicy, LEVEL, LogIndex, ObjectId,
+    Personality, ReplicationError, Replicator, SharedState,
 };
 use strongroom_wire::message::{
     self, Attach, Attribute, CreateObject, Hello, Login, Operation, Outcome, Reply, Request, Role,
@@ -200,9 +200,18 @@ impl Scene {
         hsm.attach(&self.ticket);
         hsm
     }
+
+    fn at_newest_level(&self) -> Self {
+        let memory = Memory::new(self.disk.clone());
+        memory.system(Command::RaiseLevel { level: LEVEL });
+        Self { disk: memory.disk().clone(), ticket: self.ticket.clone() }
+    }
 }
 
-/// The scenes. Each personality has a user with keys, an admin or SO, no login, and a fresh HSM.
+pub(crate) const SCENES_PER_LEVEL: u8 = 8;
+
+/// The scenes: first at level 0, then the same at the newest level. Each personality has a user with keys, an admin or
+/// SO, no login, and a fresh HSM.
 pub(crate) fn scenes() -> &'static [Scene] {
     static SCENES: OnceLock<Vec<Scene>> = OnceLock::new();
     SCENES.get_or_init(|| {
@@ -216,6 +225,9 @@ pub(crate) fn scenes() -> &'static [Scene] {
         let mut scenes = in_use(cloudhsm, "admin", "alice");
         scenes.extend(in_use(token, "so", "user"));
         scenes.extend(fresh);
+        assert_eq!(scenes.len(), usize::from(SCENES_PER_LEVEL));
+        let raised: Vec<_> = scenes.iter().map(Scene::at_newest_level).collect();
+        scenes.extend(raised);
         scenes
     })
 }

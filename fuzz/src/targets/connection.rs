@@ -5,16 +5,18 @@
 
 use cryptoki_sys::*;
 use prost::Message as _;
+use strongroom_crypto::bip32;
 use strongroom_engine::Connection;
 use strongroom_vault::Handle;
 use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::message::*;
+use strongroom_wire::vendor::CKR_STRONGROOM_RECORD_CHANGED;
 
 use crate::hsm::{PASSWORD, scenes};
 use crate::input::{Fields, frames};
 
 /// The most requests in a case. Longer cases would add nothing.
-const REQUESTS_MAX: usize = 64;
+pub(super) const REQUESTS_MAX: usize = 64;
 /// Password hashes of one case, some 20 ms each.
 const HASHES_MAX: usize = 2;
 /// The most iterations of PBKDF2 in a request: the least that FIPS mode accepts. The HSM's limit takes seconds.
@@ -120,23 +122,31 @@ fn check(reply: &Reply, sequence: u64) {
 
 /// The codes that blame the caller or the request. CKR_GENERAL_ERROR and CKR_DEVICE_ERROR are not among them: no
 /// request may bring an HSM to those.
-const STATUSES: [u64; 52] = [
+const STATUSES: &[u64] = &[
     CKR_ACTION_PROHIBITED,
     CKR_ARGUMENTS_BAD,
     CKR_ATTRIBUTE_READ_ONLY,
     CKR_ATTRIBUTE_SENSITIVE,
     CKR_ATTRIBUTE_TYPE_INVALID,
     CKR_ATTRIBUTE_VALUE_INVALID,
+    bip32::CKR_BIP32_CHILD_INDEX_INVALID,
+    bip32::CKR_BIP32_INVALID_HARDENED_DERIVATION,
+    bip32::CKR_BIP32_INVALID_KEY_PATH_LEN,
+    bip32::CKR_BIP32_MASTER_SEED_INVALID,
+    bip32::CKR_BIP32_MASTER_SEED_LEN_INVALID,
     CKR_CURVE_NOT_SUPPORTED,
     CKR_DATA_INVALID,
     CKR_DATA_LEN_RANGE,
     CKR_DEVICE_MEMORY,
+    // An admin has shut out this very connection.
+    CKR_DEVICE_REMOVED,
     CKR_DOMAIN_PARAMS_INVALID,
     CKR_ENCRYPTED_DATA_INVALID,
     CKR_ENCRYPTED_DATA_LEN_RANGE,
     CKR_FUNCTION_FAILED,
     CKR_FUNCTION_NOT_SUPPORTED,
     CKR_FUNCTION_REJECTED,
+    CKR_KEY_EXHAUSTED,
     CKR_KEY_FUNCTION_NOT_PERMITTED,
     CKR_KEY_HANDLE_INVALID,
     CKR_KEY_NOT_WRAPPABLE,
@@ -147,6 +157,7 @@ const STATUSES: [u64; 52] = [
     CKR_MECHANISM_PARAM_INVALID,
     CKR_OBJECT_HANDLE_INVALID,
     CKR_PARAMETER_SET_NOT_SUPPORTED,
+    CKR_PIN_EXPIRED,
     CKR_PIN_INCORRECT,
     CKR_PIN_INVALID,
     CKR_PIN_LEN_RANGE,
@@ -157,6 +168,7 @@ const STATUSES: [u64; 52] = [
     CKR_SESSION_READ_ONLY,
     CKR_SIGNATURE_INVALID,
     CKR_SIGNATURE_LEN_RANGE,
+    CKR_STRONGROOM_RECORD_CHANGED,
     CKR_TEMPLATE_INCOMPLETE,
     CKR_TEMPLATE_INCONSISTENT,
     CKR_TOKEN_NOT_INITIALIZED,
@@ -201,6 +213,7 @@ fn password(operation: &Operation) -> Option<&[u8]> {
         Operation::CreateUser(m) => Some(&m.password),
         Operation::ChangePassword(m) => Some(&m.password),
         Operation::RotatePassword(m) => Some(&m.password),
+        Operation::UndeleteUser(m) => Some(&m.password),
         Operation::ActivateCluster(m) => Some(&m.password),
         Operation::InitToken(m) => Some(&m.so_pin),
         Operation::InitPin(m) => Some(&m.pin),

@@ -12,7 +12,7 @@ use strongroom_wire::supervision::FetchedIssuerKeys;
 
 use crate::{certificates, fixed, hsm};
 
-const KEY_SET: &str = r#"{"keys":[{"kty":"EC","crv":"P-256","kid":"1",
+pub(super) const KEY_SET: &str = r#"{"keys":[{"kty":"EC","crv":"P-256","kid":"1",
 "x":"mhiXFgjA58NeyoDOKCNpOtuUYvbUTZ3osxj8NTx0Y3g","y":"iHs4B1ZJBGtGavDMQ_o7AkdraPzbDMH--ZewU1c0lcI"}]}"#;
 const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----
 MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEmhiXFgjA58NeyoDOKCNpOtuUYvbU
@@ -20,7 +20,7 @@ TZ3osxj8NTx0Y3iIezgHVkkEa0Zq8MxD+jsCR2to/NsMwf75l7BTVzSVwg==
 -----END PUBLIC KEY-----
 ";
 /// Signed by the key above, for the audience `hsm`.
-const TOKEN: &str = "eyJhbGciOiJFUzI1NiIsImtpZCI6IjEifQ.\
+pub(super) const TOKEN: &str = "eyJhbGciOiJFUzI1NiIsImtpZCI6IjEifQ.\
     eyJpc3MiOiJpIiwic3ViIjoicyIsImF1ZCI6WyJoc20iXSwiZXhwIjoyZTMsIm5iZiI6MX0.\
     y414bMjqACJ-nySMmOEkC_xSaO6x5h1jW6cWUueWTOL6XGaUfe1Wd61kZijhx-3Orl4qh2Xp_6q7jXcdjsivYQ";
 

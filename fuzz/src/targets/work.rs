@@ -1,6 +1,7 @@
 //! Client requests, as seeds: keys at work, keys that come and go, passwords.
 
 mod parameters;
+mod workloads;
 
 use cryptoki_sys::*;
 use prost::Message as _;
@@ -8,8 +9,9 @@ use strongroom_vault::attributes::Attribute as Given;
 use strongroom_vault::{Handle, Personality};
 use strongroom_wire::message::*;
 
+use super::connection::REQUESTS_MAX;
 use super::wire::{intent, operations};
-use crate::hsm::{FIRST, PASSWORD, scenes, wire};
+use crate::hsm::{FIRST, PASSWORD, SCENES_PER_LEVEL, scenes, wire};
 use crate::input::framed;
 
 /// A day's work in each scene, and one request of each kind alone.
@@ -17,7 +19,9 @@ pub(super) fn requests_seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (scene, _) in (0..).zip(scenes()) {
         seeds.push(stream(scene, operations().into_iter().filter(stays_logged_in)));
-        seeds.push(stream(scene, work()));
+        seeds.push(stream(scene, work().into_iter().take(REQUESTS_MAX)));
+        seeds.push(stream(scene, work().into_iter().skip(REQUESTS_MAX)));
+        seeds.push(stream(scene, workloads::operations()));
         seeds.push(stream(scene, keys()));
         seeds.push(stream_with(scene, Some(intent()), work()));
     }
@@ -124,8 +128,6 @@ fn work() -> Vec<Operation> {
         Operation::ListUsers(ListUsers {}),
         Operation::TokenInfo(TokenInfo {}),
         Operation::DeleteUser(DeleteUser { user: "alice".into(), role: Role::CryptoUser.into() }),
-        Operation::CloseSession(CloseSession {}),
-        Operation::Logout(Logout {}),
         Operation::Ping(Ping {}),
         Operation::Topology(Topology {}),
         Operation::ClusterInfo(ClusterInfo {}),
@@ -189,12 +191,6 @@ fn work() -> Vec<Operation> {
         Operation::UndeleteKeys(UndeleteKeys { ids: vec![AES], allow_duplicates: false }),
         Operation::PurgeKeys(PurgeKeys { ids: vec![AES] }),
         Operation::ListDeletedUsers(ListDeletedUsers::default()),
-        Operation::UndeleteUser(UndeleteUser {
-            user: "bob".into(),
-            role: Role::CryptoUser.into(),
-            new_name: "robert".into(),
-            password: PASSWORD.into(),
-        }),
         Operation::TransferKey(TransferKey {
             handle: 1,
             new_owner: "bob".into(),
@@ -238,6 +234,15 @@ fn work() -> Vec<Operation> {
         Operation::InstallClusterCertificate(InstallClusterCertificate {
             signed_certificate: "-----BEGIN CERTIFICATE-----".into(),
         }),
+        Operation::AttestKey(AttestKey { handle: EC_PRIVATE, nonce: vec![1; 32] }),
+        Operation::SetAuditPolicy(SetAuditPolicy { uses: 1 }),
+        Operation::AuditStatus(AuditStatus::default()),
+        Operation::ReadAudit(ReadAudit::default()),
+        Operation::PruneAudit(PruneAudit::default()),
+        Operation::DescribeTokens(DescribeTokens { names: vec!["a".into()] }),
+        // These come last, because the others need the login.
+        Operation::CloseSession(CloseSession {}),
+        Operation::Logout(Logout {}),
     ]
 }
 
@@ -325,7 +330,7 @@ fn keys() -> Vec<Operation> {
 pub(super) fn passwords_seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (scene, _) in (0..).zip(scenes()) {
-        for operation in with_passwords(personality_of(scene)) {
+        for operation in with_passwords(personality_of(scene % SCENES_PER_LEVEL)) {
             seeds.push(stream(scene, vec![operation]));
         }
     }
@@ -370,6 +375,18 @@ fn with_passwords(personality: Personality) -> Vec<Operation> {
                 old_password: None,
                 deregister_mfa: false,
                 deregister_quorum: false,
+            }),
+            Operation::UndeleteUser(UndeleteUser {
+                user: "bob".into(),
+                role: Role::CryptoUser.into(),
+                new_name: "robert".into(),
+                password: password(),
+            }),
+            Operation::RotatePassword(RotatePassword {
+                user: "alice".into(),
+                role: Role::CryptoUser.into(),
+                password: b"another one".to_vec(),
+                keep_previous_seconds: 60,
             }),
             Operation::ActivateCluster(ActivateCluster { password: password() }),
         ],

@@ -180,8 +180,12 @@ impl History {
             caller: b"caller".to_vec(),
         };
         self.must(owner, Command::WriteRecords { transaction });
-        let record =
-            self.state.user_records(self.user("alice").0, "", RECORD_NAME).next().expect("the parent").id;
+        let record = self
+            .state
+            .user_records(self.user("alice").0, "", RECORD_NAME)
+            .next()
+            .expect("the parent")
+            .id;
         let successor = Some(self.new_object(6, meta));
         self.must(Actor::System, Command::RunSchedule { record, successor });
     }

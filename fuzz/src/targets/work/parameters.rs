@@ -4,13 +4,15 @@
 //! seeds first make such a key as a session object, and then use it.
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::CKM_STRONGROOM_SCHNORR;
+use strongroom_crypto::mechanism::{
+    CKM_BIP32_CHILD_DERIVE, CKM_BIP32_MASTER_DERIVE, CKM_STRONGROOM_SCHNORR,
+};
 use strongroom_crypto::{Curve, Key};
 use strongroom_vault::Handle;
 use strongroom_vault::attributes::Attribute as Given;
 use strongroom_wire::message::*;
 
-use super::{AES, RSA_PRIVATE, RSA_PUBLIC, mechanism, stream};
+use super::{AES, GENERIC, RSA_PRIVATE, RSA_PUBLIC, mechanism, stream};
 use crate::hsm::wire;
 use crate::targets::connection::{FIPS_MODE, PBKDF2_ITERATIONS_MAX};
 
@@ -22,7 +24,12 @@ const NEW_KEY: u64 = Handle::SESSION_BIT;
 const NEW_PRIVATE_KEY: u64 = Handle::SESSION_BIT | 1;
 
 pub(super) fn seeds() -> Vec<Vec<u8>> {
-    let cases = [ciphers(), signatures(), derivations(), vec![key_wraps(), password_keys()]];
+    let cases = [
+        ciphers(),
+        signatures(),
+        derivations(),
+        vec![key_wraps(), password_keys(), wallet(), mac_in_parts()],
+    ];
     let mut seeds: Vec<_> = cases.into_iter().flatten().map(|it| stream(TOKEN_USER, it)).collect();
     seeds.push(stream(TOKEN_USER | FIPS_MODE, password_keys()));
     seeds
@@ -154,6 +161,39 @@ fn password_keys() -> Vec<Operation> {
 
 fn aead(nonce_bytes: usize) -> Parameter {
     Parameter::Gcm(GcmParameter { iv: vec![9; nonce_bytes], aad: vec![7; 5], tag_bits: 128 })
+}
+
+fn wallet() -> Vec<Operation> {
+    let derive = |mechanism, path| {
+        Operation::DeriveKeyPair(DeriveKeyPair {
+            handle: NEW_KEY,
+            mechanism,
+            path,
+            is_absolute: true,
+            public_template: Some(wire(&[Given::new(CKA_EC_PARAMS, Curve::Secp256k1.params())])),
+            private_template: Some(wire(&[Given::boolean(CKA_SIGN, true)])),
+        })
+    };
+    vec![
+        create_secret_key(CKK_GENERIC_SECRET, CKA_DERIVE),
+        derive(CKM_BIP32_MASTER_DERIVE, Vec::new()),
+        derive(CKM_BIP32_CHILD_DERIVE, vec![0x8000_002c, 1]),
+    ]
+}
+
+fn mac_in_parts() -> Vec<Operation> {
+    let part = |last| {
+        Operation::MacPart(MacPart {
+            handle: GENERIC,
+            mechanism: mechanism(CKM_SHA256_HMAC, None),
+            state: Vec::new(),
+            data: vec![5; 128],
+            last,
+            verify: false,
+            signature: Vec::new(),
+        })
+    };
+    vec![part(false), part(true)]
 }
 
 fn create_secret_key(key_type: u64, permission: u64) -> Operation {
