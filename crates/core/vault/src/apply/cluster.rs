@@ -126,14 +126,15 @@ impl State {
         self.accesses = crate::state::PermissionTable::default();
         self.rule_table = crate::state::RuleTable::default();
         self.user_records = crate::state::UserRecords::default();
+        self.last_uses.keys.clear();
         self.mtls = None;
         self.replies.clear();
         self.members.waiting.clear();
+        // What is left, such as members and policies, is the cluster's and not the token's.
+        let left: Vec<_> =
+            self.records().map(|(key, value)| StateChange::Put { key, value }).collect();
         self.changes.0.push(StateChange::Clear);
-        // Members and policies are the cluster's, not the token's.
-        for (key, value) in self.member_records().chain(self.audit_records()).collect::<Vec<_>>() {
-            self.changes.put(key, value);
-        }
+        self.changes.0.extend(left);
         self.put_topology();
         self.put_cluster();
         let mut so = fixed_user(ADMIN, "so", Role::Admin);

@@ -148,6 +148,21 @@ mod tests {
     }
 
     #[test]
+    fn init_token_drops_last_uses_and_keeps_the_coverage() {
+        let (mut vault, _, user) = TestVault::token();
+        assert!(vault.add(Member { level: LEVEL, ..member(1) }).is_ok());
+        vault.must(Actor::System, Command::RaiseLevel { level: LEVEL });
+        let key = vault.object(user, aes(Personality::Token));
+        vault.must(Actor::System, report(1, &[(key, 9, false)], false));
+        assert!(vault.state.last_use(key).is_some());
+        let so_epoch = vault.state.user_by_name("so").expect("the SO").epoch;
+        vault.must(Actor::Anonymous, crate::testing::init_token(so_epoch));
+        assert!(vault.state.last_use(key).is_none());
+        assert_eq!(causes(&vault), [GapCause::NotTracked]);
+        vault.check();
+    }
+
+    #[test]
     fn latest_use_is_kept_until_the_key_is_destroyed_and_needs_no_backup() {
         let mut vault = cluster();
         let alice = vault.crypto_user("alice");

@@ -166,7 +166,7 @@ impl State {
     }
 
     /// The records of members, in the order of their tables.
-    pub(crate) fn member_records(&self) -> impl Iterator<Item = (RecordKey, Vec<u8>)> {
+    fn member_records(&self) -> impl Iterator<Item = (RecordKey, Vec<u8>)> {
         let members = &self.members;
         let present = members.present.values();
         let present =
