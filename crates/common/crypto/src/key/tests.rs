@@ -369,6 +369,24 @@ fn oversized_private_exponent_is_refused_unless_it_was_stored() {
     assert!(Key::from_stored(KeyKind::RsaPrivate, &oversized).is_ok());
 }
 
+#[test]
+fn oversized_pkcs8_is_refused() {
+    use der::asn1::AnyRef;
+    use der::{Decode as _, Encode as _, Tag, TagNumber};
+
+    let pkcs8 = rsa_2048().to_pkcs8().expect("private");
+    let with_attributes = |bytes: usize| {
+        let (tag, content) =
+            (Tag::ContextSpecific { constructed: true, number: TagNumber(0) }, vec![0; bytes]);
+        let mut fields = Vec::<AnyRef<'_>>::from_der(pkcs8.as_bytes()).expect("PKCS#8");
+        fields.push(AnyRef::new(tag, &content).expect("a field"));
+        Key::from_pkcs8(&fields.to_der().expect("DER"))
+    };
+    // The FIPS module takes no attributes.
+    assert!(with_attributes(30 * 1024).is_ok() || cfg!(feature = "fips"));
+    assert_eq!(invalid(with_attributes(32 * 1024)), Error::KeyInvalid);
+}
+
 /// An X448 key, as RFC 8410 has it, of an algorithm that isn't offered.
 #[test]
 fn pkcs8_of_other_algorithms_is_refused() {
