@@ -138,7 +138,7 @@ const STATUSES: &[u64] = &[
     CKR_DATA_INVALID,
     CKR_DATA_LEN_RANGE,
     CKR_DEVICE_MEMORY,
-    // An admin has shut out this very connection.
+    // An admin's change of mTLS has excluded this connection.
     CKR_DEVICE_REMOVED,
     CKR_DOMAIN_PARAMS_INVALID,
     CKR_ENCRYPTED_DATA_INVALID,

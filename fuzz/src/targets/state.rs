@@ -67,6 +67,10 @@ pub(super) fn load(data: &[u8]) -> bool {
     }
     let mut disk = Disk::of(&state);
     disk.check(&state);
+    // No real password changes that often.
+    if state.users().any(|user| user.epoch > u64::MAX / 2) {
+        return true;
+    }
     for entry in ENTRIES.iter().cloned() {
         // No real log comes near the highest index.
         let Some(index) = state.applied().0.checked_add(1) else { return true };

@@ -19,11 +19,12 @@ pub(super) fn requests_seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (scene, _) in (0..).zip(scenes()) {
         seeds.push(stream(scene, operations().into_iter().filter(stays_logged_in)));
-        seeds.push(stream(scene, work().into_iter().take(REQUESTS_MAX)));
-        seeds.push(stream(scene, work().into_iter().skip(REQUESTS_MAX)));
+        for first in (0..work().len()).step_by(REQUESTS_MAX) {
+            let part = || work().into_iter().skip(first).take(REQUESTS_MAX);
+            seeds.extend([stream(scene, part()), stream_with(scene, Some(intent()), part())]);
+        }
         seeds.push(stream(scene, workloads::operations()));
         seeds.push(stream(scene, keys()));
-        seeds.push(stream_with(scene, Some(intent()), work()));
     }
     seeds.extend(work().into_iter().chain(keys()).map(|operation| stream(0, vec![operation])));
     seeds.extend(parameters::seeds());

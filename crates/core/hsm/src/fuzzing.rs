@@ -149,14 +149,8 @@ pub fn endorsement(chain: &[Vec<u8>], trust_anchor: &[u8], device_key: &[u8]) ->
 /// Whether a TLS client with this chain (DER, its own certificate first) may connect under this trust anchor.
 #[must_use]
 pub fn client_chain(chain: &[Vec<u8>], trust_anchor: &[u8]) -> bool {
-    client_chain_at(chain, trust_anchor, strongroom_pki::calendar::now())
-}
-
-/// The same at this time, in seconds since 1970.
-#[must_use]
-pub fn client_chain_at(chain: &[Vec<u8>], trust_anchor: &[u8], now: u64) -> bool {
     let Ok(anchor) = strongroom_pki::Certificate::from_der(trust_anchor) else { return false };
-    anchor_of(&[(1, &anchor)], chain, now).is_ok()
+    anchor_of(&[(1, &anchor)], chain, strongroom_pki::calendar::now()).is_ok()
 }
 
 /// The verifier of port 2223, for the trust anchors of this state.

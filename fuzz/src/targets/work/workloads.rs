@@ -5,7 +5,8 @@ use strongroom_wire::message::*;
 use crate::targets::tokens::{KEY_SET, TOKEN};
 use crate::{certificates, fixed};
 
-/// An admin's requests succeed. No proof does: the token has expired, and the signature is wrong.
+/// An admin can add the issuer and the bindings. No login succeeds: the token has expired, and the signature is wrong.
+/// `RenewLogin` and `AssumeKmsRole` end before they read their token, which has the target `login-token`.
 pub(super) fn operations() -> Vec<Operation> {
     let public_key = || certificates::public_key(fixed::CLUSTER);
     let (user, role) = (|| "alice".to_owned(), Role::CryptoUser.into());
