@@ -7,6 +7,7 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use strongroom_pki::Certificate;
 
+use crate::der::element;
 use crate::fixed;
 
 pub(crate) const SEQUENCE: u8 = 0x30;
@@ -78,18 +79,6 @@ fn header(der: &[u8]) -> Option<(usize, usize)> {
         [_, 0x82, high, low, ..] => Some((4, usize::from(u16::from_be_bytes([*high, *low])))),
         _ => None,
     }
-}
-
-pub(crate) fn element(tag: u8, content: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(content.len()).expect("a certificate").to_be_bytes();
-    // Four bytes of length if one does not do: BER, and DER if they are needed.
-    let length = match length {
-        [0, 0, 0, short @ ..=0x7f] => vec![short],
-        [0, 0, 0, one] => vec![0x81, one],
-        [0, 0, high, low] => vec![0x82, high, low],
-        [a, b, c, d] => vec![0x84, a, b, c, d],
-    };
-    [&[tag][..], &length, content].concat()
 }
 
 /// A certificate as PEM.

@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod certificates;
+mod der;
 mod disk;
 mod fixed;
 mod hsm;

@@ -6,9 +6,8 @@ use strongroom_files::pem;
 use strongroom_pki::chain::{self, ChainFault, ChainProfile, JOIN_NAME};
 use strongroom_pki::{Certificate, CertificateRequest, ObjectIdentifier};
 
-use crate::certificates::{
-    ECDSA_SHA256, SEQUENCE, ca, element, public_key, signature_of, signed_part,
-};
+use crate::certificates::{ECDSA_SHA256, SEQUENCE, ca, public_key, signature_of, signed_part};
+use crate::der::element;
 use crate::fixed::{self, CLUSTER_ID};
 use crate::input::{Fields, framed, frames, long};
 

@@ -10,7 +10,7 @@ use strongroom_crypto::{
 
 use strongroom_crypto::mechanism::ParameterForm;
 
-use crate::certificates::element;
+use crate::der;
 use crate::fixed;
 use crate::input::{Fields, long, short};
 
@@ -173,19 +173,17 @@ pub(super) fn key_seeds() -> Vec<Vec<u8>> {
 
 /// PKCS#8 with zero for the primes and CRT numbers: with the public exponent, and without it as Java writes it.
 fn rsa_keys_without_primes() -> [Vec<u8>; 2] {
-    const VERSION_AND_ALGORITHM: &[u8] =
-        b"\x02\x01\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
+    let algorithm = [der::identifier("1.2.840.113549.1.1.1"), der::element(0x05, &[])];
     let key = Key::from_pkcs8(fixed::RSA_2048).expect("a good key");
     let integer = |number: &[u8]| {
         let needs_zero = number.first().is_none_or(|first| *first >= 0x80);
-        element(0x02, &[&[0][..usize::from(needs_zero)], number].concat())
+        der::integer(&[&[0][..usize::from(needs_zero)], number].concat())
     };
     let [n, e] = [key.rsa_modulus(), key.rsa_public_exponent()].map(Option::unwrap_or_default);
     let d = key.rsa_private_parts().expect("a private key").d;
     [e, Vec::new()].map(|e| {
         let numbers: [&[u8]; 9] = [&[], &n, &e, d.as_bytes(), &[], &[], &[], &[], &[]];
-        let pkcs1 = element(0x30, &numbers.map(integer).concat());
-        element(0x30, &[VERSION_AND_ALGORITHM, &element(0x04, &pkcs1)].concat())
+        der::pkcs8(&algorithm, &der::sequence(&numbers.map(integer)))
     })
 }
 

@@ -5,7 +5,8 @@ pub(super) use strongroom_kmip::fuzzing::{request, seeds};
 use strongroom_kmip::read_client_certificate;
 use strongroom_pki::CertificateRequest;
 
-use crate::certificates::{self, element};
+use crate::certificates;
+use crate::der::element;
 use crate::fixed;
 
 /// The input is a file of certificates, and also the signed part of a signing request.

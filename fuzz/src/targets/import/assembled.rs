@@ -2,9 +2,8 @@
 //! advice. Mutations rarely find an object identifier or a label, and keep no nested lengths right.
 
 use strongroom_files::{hex, pem};
-use strongroom_pki::ObjectIdentifier;
 
-use crate::certificates::element;
+use crate::der::{element, identifier, integer, octets, pkcs8, sequence};
 use crate::fixed;
 use crate::input::framed;
 
@@ -124,10 +123,6 @@ fn foreign_files() -> Vec<Vec<u8>> {
     files.map(<[u8]>::to_vec).into()
 }
 
-fn pkcs8(algorithm: &[Vec<u8>], key: &[u8]) -> Vec<u8> {
-    sequence(&[integer(&[0]), sequence(algorithm), octets(key)])
-}
-
 fn pbkdf2() -> Vec<u8> {
     algorithm("1.2.840.113549.1.5.12", &[octets(b"salt"), integer(&[1])])
 }
@@ -138,20 +133,4 @@ fn algorithm(name: &str, parameters: &[Vec<u8>]) -> Vec<u8> {
 
 fn content_info(content_type: &str, content: &[u8]) -> Vec<u8> {
     sequence(&[identifier(content_type), element(CONTEXT_0, content)])
-}
-
-fn sequence(fields: &[Vec<u8>]) -> Vec<u8> {
-    element(0x30, &fields.concat())
-}
-
-fn integer(content: &[u8]) -> Vec<u8> {
-    element(0x02, content)
-}
-
-fn octets(content: &[u8]) -> Vec<u8> {
-    element(0x04, content)
-}
-
-fn identifier(dotted: &str) -> Vec<u8> {
-    element(0x06, ObjectIdentifier::new(dotted).expect("an object identifier").as_bytes())
 }
