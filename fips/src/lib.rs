@@ -6,7 +6,7 @@
 
 #![allow(non_snake_case)]
 
-use std::ffi::c_int;
+use std::ffi::{c_char, c_int};
 use std::ptr::null_mut;
 
 pub use validated::*;
@@ -16,6 +16,14 @@ pub const EVP_PKEY_PQDSA: c_int = 993;
 pub const NID_MLDSA44: c_int = 994;
 pub const NID_MLDSA65: c_int = 995;
 pub const NID_MLDSA87: c_int = 996;
+
+// Version 3's bindings leave out SSH's key derivation, which nothing here uses. These are RFC 4253's letters A to F.
+pub const EVP_KDF_SSHKDF_TYPE_INITIAL_IV_CLI_TO_SRV: c_int = 65;
+pub const EVP_KDF_SSHKDF_TYPE_INITIAL_IV_SRV_TO_CLI: c_int = 66;
+pub const EVP_KDF_SSHKDF_TYPE_ENCRYPTION_KEY_CLI_TO_SRV: c_int = 67;
+pub const EVP_KDF_SSHKDF_TYPE_ENCRYPTION_KEY_SRV_TO_CLI: c_int = 68;
+pub const EVP_KDF_SSHKDF_TYPE_INTEGRITY_KEY_CLI_TO_SRV: c_int = 69;
+pub const EVP_KDF_SSHKDF_TYPE_INTEGRITY_KEY_SRV_TO_CLI: c_int = 70;
 
 /// The module's major version.
 pub const fn fips_version() -> u32 {
@@ -47,6 +55,7 @@ absent! {
     EVP_PKEY_pqdsa_new_raw_private_key(c_int, *const u8, usize) -> *mut EVP_PKEY = null_mut();
     EVP_PKEY_pqdsa_new_raw_public_key(c_int, *const u8, usize) -> *mut EVP_PKEY = null_mut();
     FIPS_is_entropy_cpu_jitter() -> c_int = 0;
+    SSHKDF(*const EVP_MD, *const u8, usize, *const u8, usize, *const u8, usize, c_char, *mut u8, usize) -> c_int = 0;
     // These two can't return a failure. Only aws-lc-rs's CFB ciphers call them, which nothing here uses.
     AES_cfb1_encrypt(*const u8, *mut u8, usize, *const AES_KEY, *mut u8, *mut c_int, c_int) -> () =
         panic!("AWS-LC FIPS 3 lacks AES_cfb1_encrypt");
