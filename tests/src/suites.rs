@@ -26,7 +26,7 @@ pub fn skipped(list: &str) -> Vec<String> {
 /// If the download from PyPI fails.
 #[must_use]
 pub fn python_with(folder: &Path, packages: &[&str]) -> PathBuf {
-    environment_with(folder, packages, base_python)
+    environment_with(folder, packages, || base_python().args(["-m", "venv", "--without-pip"]))
 }
 
 /// The system's Python if it is new enough, else the one on the `PATH`.
@@ -36,7 +36,7 @@ fn base_python() -> Program {
     program(if ran.is_ok_and(|it| it.status.success()) { SYSTEM_PYTHON } else { "python3" })
 }
 
-/// The one copy of pip that all environments share: it takes longer to install than most packages. Give it `--python`.
+/// The copy of pip that the environments of [`python_with`] share: it takes longer to install than most packages. Give it `--python`.
 ///
 /// # Panics
 /// If Python has no `venv`.
@@ -56,33 +56,36 @@ pub fn shared_pip() -> PathBuf {
 }
 
 fn pip(python: &Path) -> Program {
-    program_at(&shared_pip()).args(["-q", "--disable-pip-version-check", "--python"]).arg(python)
+    let own = python.with_file_name("pip");
+    let pip = if own.exists() { own } else { shared_pip() };
+    program_at(&pip).args(["-q", "--disable-pip-version-check", "--python"]).arg(python)
 }
 
-/// The same with Python 3.12 or newer: the system's, or else conda-forge's.
+/// Like [`python_with`], with Python 3.12 or newer. It has its own pip, since Python 3.11's may not run there.
 ///
 /// # Panics
 /// If the system has neither such a Python nor `micromamba`.
 #[must_use]
 pub fn newer_python_with(folder: &Path, packages: &[&str]) -> PathBuf {
-    environment_with(folder, packages, || {
-        let asked =
-            program("python3").args(["-c", "import sys; assert sys.version_info >= (3, 12)"]);
-        if asked.output().status.success() {
-            return program("python3");
-        }
-        let prefix = conda("python-3.12", &["python=3.12"]);
-        program(prefix.join("bin/python3").to_str().expect("a path"))
-    })
+    environment_with(folder, packages, || newer_python().args(["-m", "venv"]))
 }
 
-fn environment_with(folder: &Path, packages: &[&str], base: impl FnOnce() -> Program) -> PathBuf {
+/// The one on the `PATH` if it is new enough, else conda-forge's.
+fn newer_python() -> Program {
+    let check = ["-c", "import sys, ensurepip; assert sys.version_info >= (3, 12)"];
+    if program("python3").args(check).output().status.success() {
+        return program("python3");
+    }
+    program_at(&conda("python-3.12", &["python=3.12"]).join("bin/python3"))
+}
+
+fn environment_with(folder: &Path, packages: &[&str], venv: impl FnOnce() -> Program) -> PathBuf {
     let _alone = alone_in(folder);
     let python = folder.join("venv/bin/python");
     let ready = folder.join("venv/ready");
     // The link leads nowhere if another user has made it with a Python of their own.
     if !ready.exists() || !python.exists() {
-        base().args(["-m", "venv", "--clear", "--without-pip"]).arg(folder.join("venv")).ok();
+        venv().arg("--clear").arg(folder.join("venv")).ok();
     }
     // A test may need more packages than the first user of the folder did.
     let mut there = std::fs::read_to_string(&ready).unwrap_or_default();
