@@ -141,6 +141,9 @@ ROWS = {
             d.function == "C_DeriveKey" and d.ours == "OK" and d.has_any("no length", "without CLASS", "without KEY_TYPE", "argument 4")
         ),
     ],
+    "check value of a placeholder": [
+        lambda d: d.function == "C_CreateObject" and d.codes("ATTRIBUTE_VALUE_INVALID", "OK") and d.has("odd length", "with CHECK_VALUE"),
+    ],
     "lenient changes": [
         lambda d: (
             d.function in CHANGERS
