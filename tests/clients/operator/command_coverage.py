@@ -18,7 +18,7 @@ from machine import RELEASED
 RUN_BY_STEPS = [
     "init", "add", "restore", "kit rotate", "credential add", "credential list", "credential revoke", "up", "env", "down", "status",
     "doctor", "backup create", "backup list", "backup fetch", "backup drill", "upgrade", "renew", "replace", "leave", "zeroise",
-    "recover", "unlock", "audit export", "audit verify", "kms access-key create", "kmip client add",
+    "server", "recover", "unlock", "audit export", "audit verify", "kms access-key create", "kmip client add",
     *(f"cloudhsm-cli {it}" for it in ["cluster deletion-policy set", "key list-deleted", "key undelete", "key purge", "key transfer"]),
 ]
 # The reason, and the commands.
