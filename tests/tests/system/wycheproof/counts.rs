@@ -62,21 +62,29 @@ fn table(rows: &[(&'static str, Row)]) -> String {
     let mut text = String::from(
         "| file | valid | invalid | acceptable | skipped, and why |\n|---|---|---|---|---|\n",
     );
-    let mut sum = Row::default();
-    for (file, row) in rows {
-        let skipped: Vec<_> = row.skipped.iter().map(|(why, n)| format!("{n}: {why}")).collect();
+    for files in rows.chunk_by(|a, b| a.0 == b.0) {
+        let Row { valid, invalid, acceptable, skipped } = sum_of(files);
+        let skipped: Vec<_> = skipped.iter().map(|(why, n)| format!("{n}: {why}")).collect();
         let skipped = if skipped.is_empty() { "0".to_owned() } else { skipped.join("; ") };
-        let Row { valid, invalid, acceptable, .. } = row;
-        writeln!(text, "| {file} | {valid} | {invalid} | {acceptable} | {skipped} |")
+        writeln!(text, "| {} | {valid} | {invalid} | {acceptable} | {skipped} |", files[0].0)
             .expect("a string");
-        sum.valid += valid;
-        sum.invalid += invalid;
-        sum.acceptable += acceptable;
-        let count = row.skipped.values().sum::<usize>();
-        *sum.skipped.entry("").or_default() += count;
     }
+    let sum = sum_of(rows);
     let skipped: usize = sum.skipped.values().sum();
     writeln!(text, "| all | {} | {} | {} | {skipped} |", sum.valid, sum.invalid, sum.acceptable)
         .expect("a string");
     text
+}
+
+fn sum_of(rows: &[(&'static str, Row)]) -> Row {
+    let mut sum = Row::default();
+    for (_, row) in rows {
+        sum.valid += row.valid;
+        sum.invalid += row.invalid;
+        sum.acceptable += row.acceptable;
+        for (why, count) in &row.skipped {
+            *sum.skipped.entry(why).or_default() += count;
+        }
+    }
+    sum
 }

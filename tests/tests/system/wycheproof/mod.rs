@@ -17,7 +17,7 @@ pub(crate) mod counts;
 mod derivation;
 mod symmetric;
 
-/// The files, by module. Each gives its own row.
+/// The files, by module. Neighbours with the same name share a row.
 const FILES: &[&[File]] = &[symmetric::FILES, derivation::FILES, asymmetric::FILES];
 
 /// A file's name and its test function.

@@ -20,17 +20,17 @@ pub(crate) const FILES: &[File] = &[
     ("aes_cmac", |c| {
         macs(c, mac::TestName::AesCmac, CKK_AES, 16, CKM_AES_CMAC, CKM_AES_CMAC_GENERAL)
     }),
-    ("hmac_sha1", |c| hmac(c, mac::TestName::HmacSha1, 20, CKM_SHA_1_HMAC)),
-    ("hmac_sha224", |c| hmac(c, mac::TestName::HmacSha224, 28, CKM_SHA224_HMAC)),
-    ("hmac_sha256", |c| hmac(c, mac::TestName::HmacSha256, 32, CKM_SHA256_HMAC)),
-    ("hmac_sha384", |c| hmac(c, mac::TestName::HmacSha384, 48, CKM_SHA384_HMAC)),
-    ("hmac_sha512", |c| hmac(c, mac::TestName::HmacSha512, 64, CKM_SHA512_HMAC)),
-    ("hmac_sha512_224", |c| hmac(c, mac::TestName::HmacSha512_224, 28, CKM_SHA512_224_HMAC)),
-    ("hmac_sha512_256", |c| hmac(c, mac::TestName::HmacSha512_256, 32, CKM_SHA512_256_HMAC)),
-    ("hmac_sha3_224", |c| hmac(c, mac::TestName::HmacSha3_224, 28, CKM_SHA3_224_HMAC)),
-    ("hmac_sha3_256", |c| hmac(c, mac::TestName::HmacSha3_256, 32, CKM_SHA3_256_HMAC)),
-    ("hmac_sha3_384", |c| hmac(c, mac::TestName::HmacSha3_384, 48, CKM_SHA3_384_HMAC)),
-    ("hmac_sha3_512", |c| hmac(c, mac::TestName::HmacSha3_512, 64, CKM_SHA3_512_HMAC)),
+    ("hmac_*", |c| hmac(c, mac::TestName::HmacSha1, 20, CKM_SHA_1_HMAC)),
+    ("hmac_*", |c| hmac(c, mac::TestName::HmacSha224, 28, CKM_SHA224_HMAC)),
+    ("hmac_*", |c| hmac(c, mac::TestName::HmacSha256, 32, CKM_SHA256_HMAC)),
+    ("hmac_*", |c| hmac(c, mac::TestName::HmacSha384, 48, CKM_SHA384_HMAC)),
+    ("hmac_*", |c| hmac(c, mac::TestName::HmacSha512, 64, CKM_SHA512_HMAC)),
+    ("hmac_*", |c| hmac(c, mac::TestName::HmacSha512_224, 28, CKM_SHA512_224_HMAC)),
+    ("hmac_*", |c| hmac(c, mac::TestName::HmacSha512_256, 32, CKM_SHA512_256_HMAC)),
+    ("hmac_*", |c| hmac(c, mac::TestName::HmacSha3_224, 28, CKM_SHA3_224_HMAC)),
+    ("hmac_*", |c| hmac(c, mac::TestName::HmacSha3_256, 32, CKM_SHA3_256_HMAC)),
+    ("hmac_*", |c| hmac(c, mac::TestName::HmacSha3_384, 48, CKM_SHA3_384_HMAC)),
+    ("hmac_*", |c| hmac(c, mac::TestName::HmacSha3_512, 64, CKM_SHA3_512_HMAC)),
 ];
 
 fn pointer(bytes: &[u8]) -> *mut u8 {
