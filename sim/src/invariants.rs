@@ -85,7 +85,7 @@ pub(crate) async fn final_checks(world: &Arc<World>, pool: &KeyPool) {
         || Vec::from_iter(world.hsms().iter().map(|hsm| hsm.status().map(|it| it.applied)));
     for _ in 0..10 {
         let before = applied();
-        sleep(Duration::from_secs(1)).await;
+        sleep(Duration::from_millis(1_000 + world.speed.extra_lag_ms())).await;
         if applied() == before {
             break;
         }
