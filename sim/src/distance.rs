@@ -17,6 +17,8 @@ use crate::{cluster, disasters, lockstep};
 const FAR: MachineId = 3;
 /// Time for the HSMs to measure their distances, and for a change of leaders to be over.
 const CALM_DOWN: Duration = Duration::from_secs(4);
+/// The distance appears after the cluster's set-up, and followers measure each other only every 10 s.
+const FIRST_MEASUREMENT: Duration = Duration::from_secs(12);
 /// How long changes are made without a pause.
 const LOAD: Duration = Duration::from_secs(2);
 /// After a near HSM's loss, changes go on within a second and this many round trips.
@@ -32,7 +34,7 @@ pub async fn lose_near_member(world: &Arc<World>, rng: &mut SeededRng) {
     else {
         return;
     };
-    sleep(CALM_DOWN).await;
+    sleep(FIRST_MEASUREMENT).await;
     let Some(leader) = cluster::leader(world).and_then(|machine| world.hsm(machine)) else {
         return world.history.problem(format!("nobody leads: {}", cluster::describe(world)));
     };

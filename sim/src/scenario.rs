@@ -87,7 +87,7 @@ const FAR: Scenario = Scenario {
     sites: SiteLayout::OneFar { round_trip_ms: 200 },
     faults: &[Fault::LoseNearMember],
     guessers: 0,
-    troubled_ms: 10_000,
+    troubled_ms: 18_000,
     ..CALM
 };
 
