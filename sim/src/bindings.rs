@@ -273,8 +273,8 @@ enum ProofPurpose {
 
 /// The HSM that answered had applied all changes that were acknowledged before this.
 fn oldest_state(called: &CallResult) -> Timestamp {
-    // Whether or not it is cut off: a returning HSM counts as connected a moment before it has caught up.
-    called.last_sent().saturating_sub(moments(BEHIND_MS_MAX + CUT_OFF_SECONDS * 1000))
+    let policy_ms = if called.stale { CUT_OFF_SECONDS * 1000 } else { 0 };
+    called.last_sent().saturating_sub(moments(BEHIND_MS_MAX + policy_ms))
 }
 
 fn report_refusal(world: &World, what: &str, called: &CallResult) {

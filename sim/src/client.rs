@@ -58,6 +58,8 @@ pub struct CallResult {
     /// Whether the HSM that answered was cut off.
     pub cut_off: bool,
     /// As in [`HsmResponse`].
+    pub stale: bool,
+    /// As in [`HsmResponse`].
     pub applied: Range<u64>,
 }
 
@@ -182,6 +184,7 @@ impl Client {
             attempts: Vec::new(),
             reply: None,
             cut_off: false,
+            stale: false,
             applied: 0..0,
         };
         let mut retry_state = RetryState::new(TIMEOUT, RetryMode::Standard);
@@ -220,6 +223,7 @@ impl Client {
                             self.fleet.answered(key, self.now());
                             self.current = Some(key);
                             called.cut_off = answer.cut_off;
+                            called.stale = answer.stale;
                             called.applied = answer.applied;
                             self.took(&answer.reply);
                             called.reply = Some(answer.reply);

@@ -599,6 +599,10 @@ impl Replicator for FaultyReplicator {
         self.node.contact()
     }
 
+    fn stale_for(&self) -> Option<Duration> {
+        self.node.stale_for()
+    }
+
     fn leader(&self) -> Option<String> {
         self.node.leader()
     }

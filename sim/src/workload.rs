@@ -338,7 +338,8 @@ impl KeyUser {
     /// key). A miss is never older than the request.
     fn read(&self, label: &str, called: &CallResult, operation: KeyOperation) {
         let missed = matches!(operation, KeyOperation::Missing | KeyOperation::Found(0));
-        let behind_ms = match (called.cut_off, missed) {
+        // An HSM that is catching up asks the majority before it reports a miss.
+        let behind_ms = match (if missed { called.cut_off } else { called.stale }, missed) {
             (true, _) => BEHIND_MS_MAX + CUT_OFF_SECONDS * 1000,
             (false, true) => 0,
             (false, false) => BEHIND_MS_MAX,

@@ -46,6 +46,8 @@ pub struct HsmResponse {
     pub reply: Reply,
     /// Whether the HSM knew that it was cut off.
     pub cut_off: bool,
+    /// Whether it was cut off, or knew that it had not caught up since.
+    pub stale: bool,
     /// The last entry that it had applied before the request, and after it.
     pub applied: Range<u64>,
 }
@@ -231,12 +233,14 @@ impl World {
                     });
                     let Some((request, answer)) = letter else { break };
                     let is_cut_off = || node.contact() != MajorityContact::Connected;
+                    let was_stale = node.stale_for().is_some();
                     let (before, applied_before) = (is_cut_off(), node.state().durable().0);
                     let reply = without_its_guard(mutant, || connection.handle(request));
                     let cut_off = before || is_cut_off();
+                    let stale = was_stale || cut_off;
                     let applied = applied_before..node.state().read().applied().0;
                     // A client that is gone needs no answer.
-                    let _ = answer.send(HsmResponse { reply, cut_off, applied });
+                    let _ = answer.send(HsmResponse { reply, cut_off, stale, applied });
                 }
             };
             lockstep::run("connection", serve).await;

@@ -136,7 +136,9 @@ impl ElectionDriver {
         } else {
             self.shared.contacts.majority_silence()
         };
-        let silence = ms(silence.unwrap_or_else(|| self.started.elapsed().max(LONG)));
+        let silence = silence.unwrap_or_else(|| self.started.elapsed().max(LONG));
+        self.shared.catch_up.tick(silence);
+        let silence = ms(silence);
         self.shared.silence_ms.store(silence, Ordering::Release);
         let cut_off_ms = if silence < CUT_OFF_MS { 0 } else { silence };
         self.shared.cut_off_ms.store(cut_off_ms, Ordering::Release);

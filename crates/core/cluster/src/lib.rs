@@ -22,6 +22,7 @@
 mod appliance_records;
 mod audit_records;
 mod backup;
+mod catch_up;
 mod contacts;
 mod convert;
 mod delays;

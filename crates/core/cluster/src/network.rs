@@ -14,6 +14,7 @@ use openraft::raft::{
 };
 use openraft::{RaftNetwork, RaftNetworkFactory, Snapshot};
 use strongroom_wire::peer::{AppendEntries, PeerOperation, PeerResult};
+use tokio::time::Instant;
 
 use crate::raft::{LogId, Metrics, TypeConfig, Vote};
 use crate::shared::NodeShared;
@@ -30,6 +31,8 @@ const APPEND_TIMEOUT: Duration = Duration::from_millis(250);
 const APPEND_TIMEOUT_PER_MIB: Duration = Duration::from_millis(500);
 /// The time-out of a vote. A late one does no harm, and the voter may not know yet that its disk is slow.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A distant peer is told the same commit index again after this long, because a restart may have lost it.
+const COMMIT_REPEAT: Duration = Duration::from_secs(1);
 
 impl RaftNetworkFactory<TypeConfig> for Arc<NodeShared> {
     type Network = PeerLink;
@@ -40,6 +43,7 @@ impl RaftNetworkFactory<TypeConfig> for Arc<NodeShared> {
             to: target,
             peer: peer.clone(),
             acknowledged: None,
+            commit_sent: Instant::now(),
             #[cfg(feature = "early-ack")]
             on_its_way: Arc::default(),
         }
@@ -53,6 +57,8 @@ pub(crate) struct PeerLink {
     peer: Peer,
     /// The last entry that the peer acknowledged on this link, and the commit index that it was told last.
     acknowledged: Option<(Option<LogId>, Option<LogId>)>,
+    /// When a repeated heartbeat last went out.
+    commit_sent: Instant,
     /// Keeps the mutant's appends in order.
     #[cfg(feature = "early-ack")]
     on_its_way: Arc<tokio::sync::Mutex<()>>,
@@ -204,7 +210,8 @@ impl RaftNetwork<TypeConfig> for PeerLink {
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let sent = (last, request.leader_commit);
         let response = if self.is_repeated_heartbeat(&request) {
-            if self.acknowledged != Some(sent) {
+            if self.acknowledged != Some(sent) || self.commit_sent.elapsed() >= COMMIT_REPEAT {
+                self.commit_sent = Instant::now();
                 spawn_append(&self.shared, self.to, &self.peer, request);
             }
             AppendEntriesResponse::Success

@@ -230,4 +230,6 @@ pub struct NodeStatus {
     pub members: Vec<MemberStatus>,
     /// Whether it is in touch with the majority.
     pub contact: MajorityContact,
+    /// The age of its state, if it is cut off or has not caught up since.
+    pub stale_for: Option<Duration>,
 }

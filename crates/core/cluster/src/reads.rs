@@ -7,6 +7,7 @@ use std::time::Duration;
 use strongroom_vault::{LogIndex, ReplicationError};
 use strongroom_wire::peer::{PeerOperation, PeerResult, ReadIndex};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::lock;
 use crate::proposals::PendingResult;
@@ -84,25 +85,56 @@ async fn confirm_in_time(shared: &NodeShared, raft: &Raft) -> Option<LogIndex> {
 
 /// One round: everything acknowledged before it is applied here.
 async fn confirm(shared: &NodeShared, raft: &Raft, timeout: Duration) -> Option<LogIndex> {
+    let began = Instant::now();
+    let next = read_index(shared, raft, timeout).await?;
+    shared.applied.subscribe().wait_for(|applied| *applied >= next).await.ok()?;
+    shared.catch_up.confirmed(began, shared.majority_allowance());
+    // The majority was in touch just now.
+    shared.cut_off_ms.store(0, std::sync::atomic::Ordering::Release);
+    shared.silence_ms.store(0, std::sync::atomic::Ordering::Release);
+    Some(shared.state.durable())
+}
+
+/// The number of committed entries, from a leader that has made sure that it still leads.
+async fn read_index(shared: &NodeShared, raft: &Raft, timeout: Duration) -> Option<u64> {
     let (leader, peer) = {
         let metrics = raft.server_metrics().borrow().clone();
         let leader = metrics.current_leader?;
         (leader, metrics.membership_config.membership().get_node(&leader).cloned()?)
     };
-    let next = if leader == shared.node {
+    if leader == shared.node {
         let (read, _) = raft.get_read_log_id().await.ok()?;
-        read.map_or(0, |id| id.index + 1)
-    } else {
-        let ask = PeerOperation::ReadIndex(ReadIndex {});
-        let PeerResult::ReadIndex(reply) = shared.call(leader, &peer, ask, timeout).await.ok()?
-        else {
-            return None;
-        };
-        reply.place.map_or(0, |place| place.index + 1)
+        return Some(read.map_or(0, |id| id.index + 1));
+    }
+    let ask = PeerOperation::ReadIndex(ReadIndex {});
+    let PeerResult::ReadIndex(reply) = shared.call(leader, &peer, ask, timeout).await.ok()? else {
+        return None;
     };
-    shared.applied.subscribe().wait_for(|applied| *applied >= next).await.ok()?;
-    // The majority was in touch just now.
-    shared.cut_off_ms.store(0, std::sync::atomic::Ordering::Release);
-    shared.silence_ms.store(0, std::sync::atomic::Ordering::Release);
-    Some(shared.state.durable())
+    Some(reply.place.map_or(0, |place| place.index + 1))
+}
+
+/// Runs the rounds that show when this node has caught up, until the node ends.
+pub(crate) async fn confirm_catch_up(shared: Arc<NodeShared>, raft: Raft) {
+    loop {
+        shared.catch_up.round_needed.notified().await;
+        if shared.catch_up.stale_for().is_some() && catch_up_round(&shared, &raft).await.is_none() {
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+}
+
+/// Waits for the entries as long as the leader stays. With a time-out, a node that lags under load would never finish.
+async fn catch_up_round(shared: &NodeShared, raft: &Raft) -> Option<()> {
+    let vote = || raft.server_metrics().borrow().vote;
+    let (began, began_under, timeout) =
+        (Instant::now(), vote(), ROUND + shared.majority_allowance());
+    let next = tokio::time::timeout(timeout, read_index(shared, raft, timeout)).await.ok()??;
+    let mut applied = shared.applied.subscribe();
+    while tokio::time::timeout(ROUND, applied.wait_for(|it| *it >= next)).await.is_err() {
+        if vote() != began_under {
+            return None;
+        }
+    }
+    shared.catch_up.confirmed(began, shared.majority_allowance());
+    Some(())
 }

@@ -14,6 +14,7 @@ use strongroom_wire::position::DiskPosition;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::catch_up::CatchUpTracker;
 use crate::contacts::PeerContacts;
 use crate::delays::DelayTracker;
 use crate::disk::DiskReader;
@@ -68,6 +69,7 @@ pub(crate) struct NodeShared {
     pub(crate) keys: Option<LogKeys>,
     pub(crate) proposals: Arc<ProposalQueue>,
     pub(crate) contacts: PeerContacts,
+    pub(crate) catch_up: CatchUpTracker,
     pub(crate) distances: PeerDistances,
     pub(crate) delays: Arc<DelayTracker>,
     pub(crate) fence: Arc<RecoveryFence>,

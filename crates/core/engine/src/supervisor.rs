@@ -51,8 +51,8 @@ impl Connection {
     ) -> Result<Option<Outcome>, Error> {
         match operation {
             Some(Operation::AuditStatus(request)) => {
-                // A cut-off HSM would sign an old state as today's.
-                let inventory = request.inventory && !self.engine.is_cut_off();
+                // An HSM that is cut off or catching up would sign an old state as today's.
+                let inventory = request.inventory && self.engine.replicator.stale_for().is_none();
                 self.audit_status(&AuditStatus { inventory, ..request }).map(Some)
             }
             Some(Operation::ReadAudit(request)) => self.read_audit(&request).map(Some),

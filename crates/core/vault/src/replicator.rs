@@ -49,6 +49,17 @@ pub enum MajorityContact {
     },
 }
 
+impl MajorityContact {
+    /// The time since the last contact, if it is cut off.
+    #[must_use]
+    pub fn cut_off_for(self) -> Option<Duration> {
+        match self {
+            Self::Connected => None,
+            Self::CutOff { for_ } => Some(for_),
+        }
+    }
+}
+
 /// Agreement on a log of [`Entry`]s.
 pub trait Replicator: Send + Sync {
     /// Proposes an entry and waits until it is durable and applied.
@@ -75,6 +86,12 @@ pub trait Replicator: Send + Sync {
     /// Whether this HSM is in touch with the majority.
     fn contact(&self) -> MajorityContact {
         MajorityContact::Connected
+    }
+
+    /// The age of this HSM's state, while it is cut off and until it has caught up afterwards. The cut-off policy
+    /// limits it.
+    fn stale_for(&self) -> Option<Duration> {
+        self.contact().cut_off_for()
     }
 
     /// The leader's HSM id, if one is known: for messages.

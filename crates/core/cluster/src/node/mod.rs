@@ -18,6 +18,7 @@ use strongroom_wire::peer::{PeerMember, PeerReply, PeerRequest};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
+use crate::catch_up::CatchUpTracker;
 use crate::contacts::PeerContacts;
 use crate::delays::DelayTracker;
 use crate::disk::Disk;
@@ -31,7 +32,7 @@ use crate::overlay::WriteOverlay;
 use crate::proposals::ProposalQueue;
 use crate::raft::{self, Membership, Metrics, Raft};
 use crate::random::Jitter;
-use crate::reads::PendingReads;
+use crate::reads::{PendingReads, confirm_catch_up};
 use crate::shared::{LogKeys, NodeShared, RecoveryFence, check_level, voters};
 use crate::state_machine::StateMachine;
 use crate::storage::{AuditWork, DiskJob, Storage};
@@ -134,6 +135,7 @@ impl Node {
             keys: secrets.map(|secrets| LogKeys::new(secrets, boot)).transpose()?,
             proposals,
             contacts: PeerContacts::default(),
+            catch_up: CatchUpTracker::new(options.clock.clone()),
             distances: PeerDistances::default(),
             delays,
             fence,
@@ -171,6 +173,7 @@ impl Node {
         let mut tasks = vec![
             tokio::spawn(proposer::run(shared.clone(), raft.clone())),
             tokio::spawn(reads.clone().run(shared.clone(), raft.clone())),
+            tokio::spawn(confirm_catch_up(shared.clone(), raft.clone())),
             tokio::spawn(distance::run(shared.clone(), raft.clone())),
             tokio::spawn(log_expiry::run(shared.clone(), raft.clone(), log.clone())),
             tokio::spawn(ElectionDriver::new(shared.clone(), raft.clone(), log.clone()).run()),
@@ -333,6 +336,7 @@ impl Node {
             leader_committed: self.shared.leader_committed.load(Ordering::Acquire),
             members: metrics.membership_config.membership().nodes().map(member).collect(),
             contact: self.contact(),
+            stale_for: self.stale_for(),
         }
     }
 

@@ -86,6 +86,11 @@ impl Replicator for Node {
         }
     }
 
+    fn stale_for(&self) -> Option<Duration> {
+        let missed = self.shared.catch_up.stale_for().filter(|_| !self.is_alone());
+        self.contact().cut_off_for().max(missed)
+    }
+
     fn leader(&self) -> Option<String> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow();

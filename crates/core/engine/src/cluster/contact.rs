@@ -1,7 +1,8 @@
 //! In touch with the majority, or cut off from it.
 //!
 //! An HSM that is cut off goes on using keys for as long as the cluster's policy says, answers reads from its own
-//! state, and takes no change. Beyond that it refuses, and says that another HSM may do better.
+//! state, and takes no change. Beyond that it refuses, and says that another HSM may do better. The time counts on
+//! after contact is back, until the HSM has the entries that it missed.
 
 use std::time::Duration;
 
@@ -21,12 +22,12 @@ impl Engine {
         self.replicator.contact() != MajorityContact::Connected
     }
 
-    /// Refuses key use once the HSM has been cut off for longer than the policy allows.
+    /// Refuses key use once the HSM's state is older than the cut-off policy allows.
     ///
     /// # Errors
     /// [`Error::CutOff`].
     pub(crate) fn check_contact(&self) -> Result<(), Error> {
-        let MajorityContact::CutOff { for_ } = self.replicator.contact() else { return Ok(()) };
+        let Some(age) = self.replicator.stale_for() else { return Ok(()) };
         if !self.uses.log().takes_more() {
             return Err(Error::CutOff(
                 "disk full: this HSM can't record more uses of keys. Free some space on its disk"
@@ -34,14 +35,21 @@ impl Engine {
             ));
         }
         let allowed = self.replicator.state().read().cut_off_seconds();
-        if allowed == u64::MAX || for_.as_secs() < allowed {
+        if allowed == u64::MAX || age.as_secs() < allowed {
             return Ok(());
+        }
+        if !self.is_cut_off() {
+            return Err(Error::CutOff(format!(
+                "this HSM was cut off from the majority of its cluster, and has not caught up yet. Its state is {} s \
+                 old, and the cut-off policy allows {allowed} s: use another HSM, or try again shortly",
+                age.as_secs()
+            )));
         }
         let cause = if self.uses.log().disk_is_full() { "disk full: " } else { "" };
         Err(Error::CutOff(format!(
             "{cause}this HSM has been cut off from the majority of its cluster for {} s, and may use keys for \
              only {allowed} s (see `cloudhsm-cli cluster cut-off-policy set`): use another HSM",
-            for_.as_secs()
+            age.as_secs()
         )))
     }
 

@@ -66,6 +66,27 @@ fn keys_are_used_for_as_long_as_the_policy_says_and_nothing_is_changed() {
 }
 
 #[test]
+fn cut_off_policy_applies_until_the_hsm_has_caught_up() {
+    let hsm = Hsm::active();
+    let (other, link) = follower(&hsm, None);
+    let mut alice = other.alice();
+    let key = alice.pair(p256()).1;
+    hsm.admin().done(Operation::SetCutOffPolicy(SetCutOffPolicy { seconds: 10 }));
+    link.catch_up();
+    let catch_up_for = |seconds: Option<u64>| {
+        *link.catching_up_for.lock().unwrap() = seconds.map(std::time::Duration::from_secs);
+    };
+    catch_up_for(Some(9));
+    alice.bytes(ecdsa(key));
+    catch_up_for(Some(10));
+    alice.sequence += 1;
+    let reply = alice.send(alice.sequence, ecdsa(key));
+    assert!(elsewhere(&reply) && reply.message.contains("has not caught up"), "{}", reply.message);
+    catch_up_for(None);
+    alice.bytes(ecdsa(key));
+}
+
+#[test]
 fn what_is_not_known_here_is_answered_from_here_while_it_is_cut_off() {
     let hsm = Hsm::active();
     let (other, link) = follower(&hsm, None);

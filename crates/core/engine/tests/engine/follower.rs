@@ -21,6 +21,8 @@ pub(crate) struct Follower {
     leader: Arc<Memory>,
     shared: SharedState,
     contact: Mutex<MajorityContact>,
+    /// The age of its state while it catches up after a cut-off.
+    pub(crate) catching_up_for: Mutex<Option<Duration>>,
     barriers: AtomicU64,
     /// Proposals of `RefundCharge` time out.
     pub(crate) loses_refunds: AtomicBool,
@@ -85,6 +87,10 @@ impl Replicator for Follower {
 
     fn blob(&self, id: ObjectId) -> Result<Option<Vec<u8>>, ReplicationError> {
         self.leader.blob(id)
+    }
+
+    fn stale_for(&self) -> Option<Duration> {
+        self.contact().cut_off_for().max(*self.catching_up_for.lock().unwrap())
     }
 
     fn contact(&self) -> MajorityContact {
@@ -168,6 +174,7 @@ pub(crate) fn follower(hsm: &Hsm, counters: Option<&Arc<Counters>>) -> (Hsm, Arc
         leader: Arc::clone(&hsm.memory),
         shared: SharedState::new(State::new()),
         contact: Mutex::new(MajorityContact::Connected),
+        catching_up_for: Mutex::default(),
         barriers: AtomicU64::new(0),
         loses_refunds: AtomicBool::new(false),
     });

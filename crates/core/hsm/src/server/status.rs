@@ -108,7 +108,9 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     }
     reply.connections = member.service.as_ref().map_or(0, |service| service.engine.connections());
     let behind = node.leader_committed.max(node.committed).saturating_sub(node.applied);
-    let is_behind = behind > CATCHING_UP || member.node.replays_the_past();
+    // A new leader has all entries, and confirms that with its first write.
+    let is_returning = node.stale_for.is_some() && node.leader != Some(node.node);
+    let is_behind = behind > CATCHING_UP || is_returning || member.node.replays_the_past();
     let audit_bytes = member.node.audit_extent().bytes;
     let shared = member.node.state();
     reply.log_index = shared.durable().0;
@@ -132,9 +134,9 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.locked_admins = unlock::locked_admins(&state);
     if let Some(service) = &member.service {
         reply.problems = health::problems(hsm, service, &state, audit_bytes);
-        if let MajorityContact::CutOff { for_ } = node.contact {
+        if let (MajorityContact::CutOff { .. }, Some(age)) = (node.contact, node.stale_for) {
             let allowed = Some(state.cut_off_seconds()).filter(|it| *it != u64::MAX);
-            reply.serving_seconds_left = allowed.map(|it| it.saturating_sub(for_.as_secs()));
+            reply.serving_seconds_left = allowed.map(|it| it.saturating_sub(age.as_secs()));
             reply.problems.extend(
                 reply.serving_seconds_left.map(|it| health::cut_off(&hsm.secrets.hsm_id, it)),
             );

@@ -100,6 +100,39 @@ fn a_follower_of_a_leader_without_a_majority_knows_that_it_is_cut_off() {
     });
 }
 
+fn assert_stale_until_caught_up(cluster: &Cluster, returning: u64) {
+    let owner = cluster.set_up(1);
+    let node = cluster.node(returning);
+    cluster.eventually("it is current", |_| node.stale_for().is_none());
+    cluster.net.isolate(returning);
+    cluster.net.loses_entries.store(returning, Ordering::Relaxed);
+    cluster.eventually("it is cut off", |_| node.contact() != MajorityContact::Connected);
+    cluster.create(1 + returning % 3, owner, "missed");
+
+    cluster.net.heal();
+    cluster.eventually("it hears the others", |_| node.contact() == MajorityContact::Connected);
+    let age = node.stale_for().unwrap();
+    assert!(age >= Duration::from_secs(1), "{age:?}");
+    cluster.eventually("its state's age grows", |_| {
+        node.stale_for().unwrap() > age + Duration::from_millis(500)
+    });
+    cluster.net.loses_entries.store(0, Ordering::Relaxed);
+    cluster.eventually("it has caught up", |_| node.stale_for().is_none());
+    assert_eq!(node.state().read().object_count(), 1);
+}
+
+#[test]
+fn returning_follower_is_stale_until_it_has_caught_up() {
+    let cluster = Cluster::of(3);
+    assert_stale_until_caught_up(&cluster, 1 + cluster.leader() % 3);
+}
+
+#[test]
+fn deposed_leader_is_stale_until_it_has_caught_up() {
+    let cluster = Cluster::of(3);
+    assert_stale_until_caught_up(&cluster, cluster.leader());
+}
+
 /// openraft #1802: with five voters, two acknowledgements of five advanced the commit index.
 #[test]
 fn two_of_five_voters_commit_nothing() {

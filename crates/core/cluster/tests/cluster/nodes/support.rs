@@ -35,6 +35,8 @@ pub(crate) struct Net {
     /// Heartbeats on this link block their sender's task, so that they can't time out.
     pub(crate) blocked: Mutex<Option<(u64, u64)>>,
     pub(crate) blocked_heartbeats: AtomicU64,
+    /// This node gets heartbeats, but no entries.
+    pub(crate) loses_entries: AtomicU64,
     /// Entries that were sent under a vote of an earlier term than their own.
     pub(crate) entries_under_old_votes: AtomicU64,
 }
@@ -91,6 +93,9 @@ impl Transport for Link {
         let (net, from, to) = (self.net.clone(), self.from, to.0);
         if let Some(PeerOperation::Append(append)) = &request.operation {
             net.watch_append(from, to, append);
+            if !append.entries.is_empty() && net.loses_entries.load(Ordering::Relaxed) == to {
+                return Box::pin(std::future::pending());
+            }
         }
         Box::pin(async move {
             let silence = std::future::pending();
