@@ -135,7 +135,7 @@ assert datetime.fromisoformat(forgotten["unused_since"]).timestamp() > crashed
 
 if IS_FULL:
     # A backup has only reported uses. Each HSM reports before it prunes, and a report causes no backup.
-    strongroom("audit", "export", "--dir", "prod", "--prune", "--out", "pruned", env={"CLOUDHSM_ROLE": "admin", "CLOUDHSM_PIN": ADMIN_PIN})
+    strongroom("audit", "export", "--dir", "prod", "--prune", "--archive", "pruned", env={"CLOUDHSM_ROLE": "admin", "CLOUDHSM_PIN": ADMIN_PIN})
     strongroom("backup", "create", "--dir", "prod")
     wait_for_backup("prod")
     restored = time.time()

@@ -20,7 +20,7 @@ pub(crate) struct HolderOptions {
     #[arg(long, value_name = "M", requires = "holder")]
     threshold: Option<u32>,
     /// Give the new kit one passphrase, although the present one has holders
-    #[arg(long, conflicts_with = "holder")]
+    #[arg(long, conflicts_with_all = ["holder", "threshold"])]
     no_holders: bool,
 }
 

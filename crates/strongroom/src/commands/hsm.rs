@@ -83,7 +83,7 @@ pub(crate) struct HsmOptions {
     #[arg(long, conflicts_with_all = ["local", "cluster_id"])]
     pub(crate) join: bool,
     /// With --join: only vote, and get no keys
-    #[arg(long, requires = "join")]
+    #[arg(long, requires = "join", conflicts_with_all = ["local", "cluster_id"])]
     pub(crate) witness: bool,
     /// At the first start of a cluster's first HSM: who may approve new HSMs
     #[arg(long, value_enum, value_name = "WHO", default_value_t = JoinPolicyArgument::Owner)]

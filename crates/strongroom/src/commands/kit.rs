@@ -48,7 +48,7 @@ pub(crate) enum KitCommand {
         #[command(flatten)]
         options: NewKitOptions,
         /// The second step: stop serving clients that have the old files
-        #[arg(long, conflicts_with_all = ["out", "holder", "no_holders", "new_passphrase_file"])]
+        #[arg(long, conflicts_with_all = ["out", "holder", "threshold", "no_holders", "new_passphrase_file"])]
         finish: bool,
         /// Ask for no confirmation
         #[arg(long)]
@@ -77,7 +77,7 @@ pub(crate) struct NewKitOptions {
     #[command(flatten)]
     holders: HolderOptions,
     /// Without holders: a file whose first line is the new kit's passphrase [default: ask]
-    #[arg(long, value_name = "FILE", conflicts_with = "holder")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["holder", "threshold"])]
     new_passphrase_file: Option<PathBuf>,
 }
 

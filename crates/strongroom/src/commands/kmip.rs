@@ -36,7 +36,7 @@ pub(crate) struct KmipOptions {
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:5696")]
     listen: SocketAddr,
     /// A DNS name or address by which clients call, for the gateway's certificate. You can repeat it [default: the address of --listen]
-    #[arg(long, value_name = "NAME", value_parser = host_name, conflicts_with = "certificate")]
+    #[arg(long, value_name = "NAME", value_parser = host_name, conflicts_with_all = ["certificate", "private_key"])]
     name: Vec<String>,
     /// Show this TLS certificate and its chain, instead of one from the CA in the HSM
     #[arg(long, value_name = "FILE", requires = "private_key")]

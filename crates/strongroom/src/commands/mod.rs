@@ -401,6 +401,30 @@ mod tests {
         help::command_line().debug_assert();
     }
 
+    /// clap drops `requires` if an option that conflicts with the required one is present, so these need conflicts of their own.
+    #[test]
+    fn dependent_option_is_refused_beside_an_option_that_excludes_it() {
+        let machine = format!("restore B S --onto-ordinary-servers --machine {}", "0".repeat(64));
+        for line in [
+            "audit export --out D --prune",
+            "audit export --out D --every 1h",
+            "hsm --dir D --local --witness",
+            "kit rotate --no-holders --threshold 2",
+            "kit rotate --new-passphrase-file F --threshold 2",
+            "kit rotate --finish --threshold 2",
+            "kmip --name N --private-key F",
+            "renew --certificate F --above 1",
+            "restore B S --force --replicate-to D",
+            "restore B S --force --new-passphrase-file F",
+            &machine,
+            "server reseal --seal file --force --listen 127.0.0.1",
+        ] {
+            let words = ["strongroom"].into_iter().chain(line.split(' '));
+            let error = Arguments::try_parse_from(words).err().expect(line);
+            assert_eq!(error.kind(), clap::error::ErrorKind::ArgumentConflict, "{line}: {error}");
+        }
+    }
+
     #[test]
     fn an_hsm_on_the_network_needs_an_address_and_a_provisioner() {
         let parse = |line: &str| Arguments::try_parse_from(line.split_whitespace()).is_ok();

@@ -38,7 +38,7 @@ pub(crate) struct RenewOptions {
     #[arg(long, conflicts_with_all = ["key", "certificate"])]
     reclaim: bool,
     /// The sequence that such a client demands, from its error message. You need it only after a wrong clock
-    #[arg(long, value_name = "SEQUENCE", requires = "reclaim")]
+    #[arg(long, value_name = "SEQUENCE", requires = "reclaim", conflicts_with_all = ["key", "certificate"])]
     above: Option<u64>,
     #[command(flatten)]
     plan: PlanOptions,

@@ -49,7 +49,7 @@ pub(crate) enum ServerCommand {
         #[arg(long, requires = "seal", group = "unpackaged")]
         now: bool,
         /// With --now: the server's --listen
-        #[arg(long, value_name = "IP[:PORT]", requires = "now")]
+        #[arg(long, value_name = "IP[:PORT]", requires = "now", conflicts_with_all = ["force", "no_restart"])]
         listen: Option<String>,
         /// With --no-restart or --now: the server's directory
         #[arg(long, value_name = "DIR", default_value = SERVICE_DIR, requires = "unpackaged")]

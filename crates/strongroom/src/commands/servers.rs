@@ -107,11 +107,11 @@ pub(crate) struct RestoreOptions {
     clear_security_group: bool,
     /// Restore even though the old cluster responds. Under the same kit, clients that reach the new one refuse the old
     /// one from then on
-    #[arg(long, conflicts_with = "copy")]
+    #[arg(long, conflicts_with_all = ["copy", "replicate_to", "new_passphrase_file"])]
     force: bool,
     /// Restore a cluster of appliances onto ordinary servers, whose root can read its keys. You confirm each server's
     /// fingerprint, as for `add`
-    #[arg(long, conflicts_with = "appliance")]
+    #[arg(long, conflicts_with_all = ["appliance", "machine"])]
     onto_ordinary_servers: bool,
     /// Make a separate cluster for staging or a rehearsal, with its own id and DIR/recovery-kit. --kit only opens the backup
     #[arg(long)]

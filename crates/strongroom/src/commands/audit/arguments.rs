@@ -47,10 +47,10 @@ pub(crate) struct ExportOptions {
     #[arg(long = "hsm", value_name = "hsm-…")]
     pub(crate) hsms: Vec<String>,
     /// Where the files go: OUT/hsm-….audit [default: audit in the region's directory]
-    #[arg(long, value_name = "OUT")]
+    #[arg(long, value_name = "OUT", conflicts_with_all = ["archive", "every", "prune"])]
     pub(crate) out: Option<PathBuf>,
     /// Record an inventory, then verify the new records and add them to this directory or s3://BUCKET/PREFIX
-    #[arg(long, value_name = "PLACE", conflicts_with = "out")]
+    #[arg(long, value_name = "PLACE")]
     pub(crate) archive: Option<String>,
     /// Keep running, and export this often: 30m, 1h, 1d
     #[arg(long, value_name = "PERIOD", requires = "archive", value_parser = strongroom_cli::parse_period)]
