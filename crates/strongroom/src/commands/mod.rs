@@ -418,6 +418,7 @@ mod tests {
             "restore B S --force --new-passphrase-file F",
             &machine,
             "server reseal --seal file --force --listen 127.0.0.1",
+            "unlock A --sign-with K --new-password-file F",
         ] {
             let words = ["strongroom"].into_iter().chain(line.split(' '));
             let error = Arguments::try_parse_from(words).err().expect(line);

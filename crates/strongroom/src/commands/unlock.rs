@@ -29,7 +29,7 @@ pub(crate) struct UnlockOptions {
     #[arg(long, conflicts_with_all = ["sign_with", "signature"])]
     reset_password: bool,
     /// A file whose first line is that password [default: ask]
-    #[arg(long, value_name = "FILE", requires = "reset_password")]
+    #[arg(long, value_name = "FILE", requires = "reset_password", conflicts_with_all = ["sign_with", "signature"])]
     new_password_file: Option<PathBuf>,
     #[command(flatten)]
     region: ClusterOptions,
