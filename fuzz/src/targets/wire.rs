@@ -3,7 +3,7 @@
 use prost::Message as _;
 use strongroom_wire::admin::{AdminOperation, AdminReply, AdminRequest, Initialize};
 use strongroom_wire::frame;
-use strongroom_wire::greeting::{Greeting, Lane};
+use strongroom_wire::greeting::{Greeting, Introduction, Lane};
 use strongroom_wire::joining::{WelcomeAnswer, WelcomeMessage};
 use strongroom_wire::limits::{FRAME_BYTES_BEFORE_ATTACH_MAX, PEER_TEXT_BYTES_MAX};
 use strongroom_wire::message::*;
@@ -152,6 +152,12 @@ pub(super) fn admin_seeds() -> Vec<Vec<u8>> {
 
 pub(super) fn joining_seeds() -> Vec<Vec<u8>> {
     let member = PeerMember { node: 1, device_key: vec![1; 32], ..PeerMember::default() };
+    let introduction = Some(Introduction {
+        member: Some(member.clone()),
+        fence: 1,
+        committed: 9,
+        proofs: vec![vec![7; 32]],
+    });
     let welcome = WelcomeMessage {
         cluster_id: "cluster-abcdefghijk".into(),
         node: 4,
@@ -163,6 +169,7 @@ pub(super) fn joining_seeds() -> Vec<Vec<u8>> {
     [
         (0, Greeting::new("1.0", Lane::Snapshot).encode_to_vec()),
         (0, Greeting::new(&"1".repeat(PEER_TEXT_BYTES_MAX + 1), Lane::Raft).encode_to_vec()),
+        (0, Greeting { introduction, ..Greeting::new("1.0", Lane::Raft) }.encode_to_vec()),
         (1, welcome.encode_to_vec()),
         (2, answer.encode_to_vec()),
     ]

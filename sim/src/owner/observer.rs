@@ -99,11 +99,10 @@ fn describe(node: &Node, status: &mut StatusReply) {
     (status.term, status.committed, status.applied, status.changing) =
         (raft.term, raft.committed, raft.applied, raft.changing);
     status.cut_off_ms = u64::from(raft.contact != MajorityContact::Connected);
-    let is_returning = raft.stale_for.is_some() && raft.leader != Some(raft.node);
     status.set_state(match raft.contact {
         _ if state.cluster_id().is_empty() => HsmState::CatchingUp,
         MajorityContact::CutOff { .. } => HsmState::CutOff,
-        MajorityContact::Connected if is_returning || node.replays_the_past() => {
+        MajorityContact::Connected if raft.is_returning() || node.replays_the_past() => {
             HsmState::CatchingUp
         }
         MajorityContact::Connected => HsmState::Serving,

@@ -239,6 +239,11 @@ fn backups_of_another_branch_neither_count_nor_expire() {
 }
 
 #[test]
+fn snapshot_from_before_the_cluster_grew_is_noticed() {
+    run("early_snapshot");
+}
+
+#[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn cluster_that_0_3_0_restored_counts_as_another_branch() {
     let Some(old) = released_program("0.3.0") else { return };

@@ -8,7 +8,7 @@ use prost::{Enumeration, Message};
 
 use crate::frame::FrameError;
 use crate::limits::{PEER_FRAME_BYTES_MAX, PEER_SMALL_FRAME_BYTES_MAX, PEER_TEXT_BYTES_MAX};
-use crate::peer::{PeerOperation, PeerRequest, TrafficClass};
+use crate::peer::{PeerMember, PeerOperation, PeerRequest, TrafficClass, within};
 
 /// The sender and the lane.
 #[derive(Clone, PartialEq, Message)]
@@ -25,6 +25,26 @@ pub struct Greeting {
     /// The connection's lane, which the caller chooses.
     #[prost(enumeration = "Lane", tag = "4")]
     pub lane: i32,
+    /// Only from a caller, and not from 0.4.0 or earlier.
+    #[prost(message, optional, tag = "5")]
+    pub introduction: Option<Introduction>,
+}
+
+/// Says who calls, for a receiver whose disk is from before the caller joined.
+#[derive(Clone, PartialEq, Message)]
+pub struct Introduction {
+    /// The caller.
+    #[prost(message, optional, tag = "1")]
+    pub member: Option<PeerMember>,
+    /// Its fence.
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+    /// The index of its last committed entry.
+    #[prost(uint64, tag = "3")]
+    pub committed: u64,
+    /// For each of its log keys, 32 bytes that are derived from that key and both device keys.
+    #[prost(bytes = "vec", repeated, tag = "4")]
+    pub proofs: Vec<Vec<u8>>,
 }
 
 /// The kind of traffic on one connection between HSMs.
@@ -90,6 +110,7 @@ impl Greeting {
             api_level_max: crate::API_LEVEL_MAX,
             version: version.to_owned(),
             lane: lane.into(),
+            introduction: None,
         }
     }
 
@@ -99,9 +120,9 @@ impl Greeting {
     /// [`FrameError::Malformed`] or [`FrameError::TooLong`].
     pub fn parse(bytes: &[u8]) -> Result<Self, FrameError> {
         let greeting = Self::decode(bytes)?;
-        if greeting.version.len() > PEER_TEXT_BYTES_MAX {
-            let bytes = greeting.version.len();
-            return Err(FrameError::TooLong { bytes, limit: PEER_TEXT_BYTES_MAX });
+        within(greeting.version.len(), PEER_TEXT_BYTES_MAX)?;
+        if let Some(member) = greeting.introduction.as_ref().and_then(|it| it.member.as_ref()) {
+            member.check()?;
         }
         Ok(greeting)
     }

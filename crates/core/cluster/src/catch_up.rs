@@ -14,11 +14,12 @@ use strongroom_wire::limits::CUT_OFF_MS;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::elections::ms;
 use crate::lock;
 use crate::options::Clock;
 
 /// A node that misses this much time may have missed entries.
-const GAP_MIN: Duration = Duration::from_millis(CUT_OFF_MS);
+pub(crate) const GAP_MIN: Duration = Duration::from_millis(CUT_OFF_MS);
 
 /// The time in which a node may have missed entries.
 #[derive(Clone, Copy)]
@@ -77,8 +78,7 @@ impl CatchUpTracker {
             *gap = Some(ContactGap { from, until: now });
         }
         if let Some(ContactGap { from, .. }) = *gap {
-            let age_ms = u64::try_from(from.elapsed().as_millis()).unwrap_or(u64::MAX);
-            self.age_ms.store(age_ms.max(1), Ordering::Release);
+            self.age_ms.store(ms(from.elapsed()).max(1), Ordering::Release);
             if silence < GAP_MIN {
                 self.round_needed.notify_one();
             }

@@ -37,6 +37,14 @@ struct PeerRecord {
     rejected: Option<u64>,
 }
 
+/// A member with committed entries that this node, a sole voter, lacks.
+pub(crate) struct NewerMember {
+    pub(crate) node: u64,
+    pub(crate) peer: Peer,
+    /// The index of its last committed entry.
+    pub(crate) committed: u64,
+}
+
 #[derive(Default)]
 struct ContactState {
     others: BTreeMap<u64, PeerRecord>,
@@ -48,6 +56,8 @@ struct ContactState {
     introduced: BTreeMap<u64, Peer>,
     /// The address of another HSM with this node's identity, and when it was met.
     twin: Option<(String, Instant)>,
+    /// It waits here for the startup check.
+    newer_member: Option<NewerMember>,
 }
 
 /// Observations of all other nodes.
@@ -106,6 +116,14 @@ impl PeerContacts {
     pub(crate) fn twin(&self) -> Option<String> {
         let (address, met) = lock(&self.inner).twin.clone()?;
         (met.elapsed() < TWIN_SILENCE_MAX).then_some(address)
+    }
+
+    pub(crate) fn met_newer_member(&self, member: NewerMember) {
+        lock(&self.inner).newer_member = Some(member);
+    }
+
+    pub(crate) fn take_newer_member(&self) -> Option<NewerMember> {
+        lock(&self.inner).newer_member.take()
     }
 
     /// How long ago `node` answered.

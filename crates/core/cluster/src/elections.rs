@@ -21,6 +21,7 @@ use strongroom_wire::peer::{PeerOperation, PeerResult, PreVote, PreVoteReply};
 use tokio::time::Instant;
 
 use crate::Error;
+use crate::catch_up::GAP_MIN;
 use crate::convert::{from_wire_log_id, to_wire_log_id};
 use crate::keepalive::KeepaliveSender;
 use crate::log::RaftLog;
@@ -84,6 +85,7 @@ impl ElectionDriver {
                 }
                 continue;
             }
+            self.startup_check.check_introductions();
             let metrics = self.raft.metrics().borrow().clone();
             if let Err(fatal) = &metrics.running_state {
                 // Nothing else reports an unreadable log.
@@ -136,7 +138,8 @@ impl ElectionDriver {
         } else {
             self.shared.contacts.majority_silence()
         };
-        let silence = silence.unwrap_or_else(|| self.started.elapsed().max(LONG));
+        // No contact since the start counts as cut off from the start.
+        let silence = silence.unwrap_or_else(|| self.started.elapsed().max(GAP_MIN));
         self.shared.catch_up.tick(silence);
         let silence = ms(silence);
         self.shared.silence_ms.store(silence, Ordering::Release);
@@ -246,9 +249,6 @@ impl ElectionDriver {
     }
 }
 
-/// No contact since the start counts as cut off from the start.
-const LONG: Duration = Duration::from_millis(CUT_OFF_MS);
-
 /// How much longer a leader may be silent on starved machines. A heartbeat needs a processor at the leader and at the
 /// follower, and other threads may get it first.
 pub(crate) fn pause_allowance(shared: &NodeShared) -> Duration {
@@ -280,6 +280,6 @@ pub(crate) fn would_grant(
     if is_witness(metrics, from) { theirs > last } else { theirs >= last }
 }
 
-fn ms(duration: Duration) -> u64 {
+pub(crate) fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

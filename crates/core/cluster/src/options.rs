@@ -133,6 +133,9 @@ pub struct NodeOptions {
     pub address: String,
     /// The members when it was let in. They count until its own log has come that far.
     pub welcomed_by: Vec<(NodeId, Peer)>,
+    /// Whether a cluster's only member takes no part before [`crate::Node::wait_for_introductions`] is called. Set it
+    /// where `remembered` may have been put back with the disk.
+    pub awaits_introductions: bool,
 }
 
 impl Default for NodeOptions {
@@ -151,6 +154,7 @@ impl Default for NodeOptions {
             remembered: None,
             address: String::new(),
             welcomed_by: Vec::new(),
+            awaits_introductions: false,
         }
     }
 }
@@ -232,4 +236,12 @@ pub struct NodeStatus {
     pub contact: MajorityContact,
     /// The age of its state, if it is cut off or has not caught up since.
     pub stale_for: Option<Duration>,
+}
+
+impl NodeStatus {
+    /// Whether it may still lack entries that it missed. A new leader has all, and confirms that with its first write.
+    #[must_use]
+    pub fn is_returning(&self) -> bool {
+        self.stale_for.is_some() && self.leader != Some(self.node)
+    }
 }

@@ -86,7 +86,9 @@ pub(crate) struct NodeShared {
     /// The IP address and port on which it listens to its peers.
     pub(crate) address: String,
     /// How far the disk had come, if it is an older copy.
-    pub(crate) older_than: Option<DiskPosition>,
+    pub(crate) older_than: OnceLock<DiskPosition>,
+    /// A sole voter takes no part while this is set: see [`crate::Node::wait_for_introductions`].
+    pub(crate) awaits_introductions: AtomicBool,
     /// The last entry that a leader has said to be committed.
     pub(crate) leader_committed: AtomicU64,
     /// It was compared with its peers, and may vote.
@@ -258,6 +260,11 @@ pub(crate) fn check_level(state: &State, known: u32) -> Result<(), Error> {
 pub(crate) fn is_quorum(metrics: &Metrics, nodes: &BTreeSet<u64>) -> bool {
     let sets = metrics.membership_config.membership().get_joint_config();
     !sets.is_empty() && sets.iter().all(|set| set.intersection(nodes).count() * 2 > set.len())
+}
+
+/// Whether `node` alone is a majority.
+pub(crate) fn is_sole_voter(metrics: &Metrics, node: u64) -> bool {
+    is_quorum(metrics, &BTreeSet::from([node]))
 }
 
 pub(crate) fn voters(metrics: &Metrics) -> BTreeSet<u64> {

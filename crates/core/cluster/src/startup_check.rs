@@ -9,6 +9,7 @@
 //! | it has committed entries that a cluster with a leader lacks | ends as [`ExitReason::Ahead`], and keeps its disk |
 //! | a peer saw more of it than its disk has | ends as [`ExitReason::RolledBack`], and rejoins |
 //! | the note outside its disk says more | the same, but only once the others have a majority without it |
+//! | it is the sole voter, and a member introduces itself with later entries | the same as with a note; once it takes part, it ends as [`ExitReason::Ahead`] |
 //! | none of these, by a majority and the leader | takes part |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,13 +24,13 @@ use strongroom_wire::peer::{
 use strongroom_wire::position::DiskPosition;
 use tokio::time::Instant;
 
-use crate::contacts::newer;
+use crate::contacts::{NewerMember, newer};
 use crate::convert::{from_wire_log_id, to_wire_log_id, to_wire_vote};
 use crate::disk::{Disk, WriteBatch};
 use crate::log::RaftLog;
 use crate::options::ExitReason;
 use crate::raft::{LogId, Metrics, Vote};
-use crate::shared::{NodeShared, is_quorum, known_voters};
+use crate::shared::{NodeShared, is_quorum, is_sole_voter, known_voters};
 use crate::storage::DurablePositions;
 use crate::{Error, Peer, payload};
 
@@ -70,6 +71,8 @@ pub(crate) struct StartupCheck {
     shared: Arc<NodeShared>,
     log: RaftLog,
     started: Instant,
+    /// The index after the log's end at the start.
+    first_new_entry: u64,
     next_question: Instant,
     /// This node as the members list it, if that is at another address.
     listed_elsewhere: Option<Peer>,
@@ -81,6 +84,7 @@ impl StartupCheck {
     pub(crate) fn new(shared: Arc<NodeShared>, log: RaftLog) -> Self {
         Self {
             shared,
+            first_new_entry: log.last().map_or(0, |id| id.index + 1),
             log,
             started: Instant::now(),
             next_question: Instant::now(),
@@ -118,6 +122,35 @@ impl StartupCheck {
         cleared
     }
 
+    /// Marks this node's disk as an old copy, if a member has introduced itself with later entries.
+    pub(crate) fn check_introductions(&self) {
+        let Some(NewerMember { node, peer, committed }) = self.shared.contacts.take_newer_member()
+        else {
+            return;
+        };
+        let disk =
+            self.shared.storage.durable().position(self.shared.node, self.shared.boot.number);
+        // With a later term, no entry that is still under way can overtake this position.
+        let reached = DiskPosition { term: disk.term.saturating_add(1), last: committed, ..disk };
+        if self.shared.older_than.set(reached).is_ok() {
+            let (hsm, last) = (&peer.hsm_id, disk.last);
+            tracing::error!(
+                hsm,
+                last,
+                committed,
+                "this disk is an old copy: a member has later entries"
+            );
+        }
+        let mut members = self.shared.contacts.introduced();
+        members.insert(node, peer);
+        self.shared.introduce(members);
+        if self.shared.cleared.load(Ordering::Acquire) {
+            // It may have acknowledged changes of its own since its start.
+            let first = self.first_new_entry;
+            self.shared.end(ExitReason::Ahead { first, last: disk.last.max(first) });
+        }
+    }
+
     /// As a copy: tells the original that there are two, for its status.
     pub(crate) async fn remind_original(&mut self) {
         if self.is_due(NEWS)
@@ -141,11 +174,14 @@ impl StartupCheck {
     async fn judge(&mut self, metrics: &Metrics) -> Result<bool, ExitReason> {
         // First: a copy's connections to the peers would displace the original's.
         self.look_for_original(metrics).await?;
-        let older = self.shared.older_than.is_some();
-        let mut answered = BTreeSet::from([self.shared.node]);
-        if !older && is_quorum(metrics, &answered) && !self.shared.strangers.load(Ordering::Acquire)
-        {
-            return Ok(true);
+        let older = self.shared.older_than.get().is_some();
+        if !older && is_sole_voter(metrics, self.shared.node) {
+            if self.shared.awaits_introductions.load(Ordering::Acquire) {
+                return Ok(false);
+            }
+            if !self.shared.strangers.load(Ordering::Acquire) {
+                return Ok(true);
+            }
         }
         let replies = self.ask_peers(metrics).await;
         self.look_for_original(metrics).await?;
@@ -156,7 +192,9 @@ impl StartupCheck {
         let replies = self.of_the_same_history(metrics, replies).await?;
         if older {
             // Peers that restarted have forgotten what they saw, so their silence proves nothing.
-            let led = replies.values().any(|reply| reply.leader != 0 && !reply.cut_off);
+            // They may still take this node's previous process for their leader.
+            let is_other = |leader| leader != 0 && leader != self.shared.node;
+            let led = replies.values().any(|reply| is_other(reply.leader) && !reply.cut_off);
             return if led { Err(ExitReason::RolledBack) } else { Ok(false) };
         }
         let own = LocalPosition::of(self.shared.boot.number, self.log.last(), metrics);
@@ -164,7 +202,7 @@ impl StartupCheck {
         if has_rejoined || replies.values().any(|reply| own.is_behind(reply)) {
             return Err(ExitReason::RolledBack);
         }
-        answered.extend(replies.keys());
+        let answered: BTreeSet<u64> = replies.keys().copied().chain([self.shared.node]).collect();
         // The leader above all knows what this node has acknowledged.
         let mut leaders = replies.values().map(|reply| reply.leader).filter(|leader| *leader != 0);
         let enough = is_quorum(metrics, &answered)
@@ -251,6 +289,9 @@ impl StartupCheck {
         mut replies: BTreeMap<u64, StartupProbeReply>,
     ) -> Result<BTreeMap<u64, StartupProbeReply>, ExitReason> {
         let Some(committed) = self.log.committed() else { return Ok(replies) };
+        // Its peer may have no leader without it, and `recover` must not give up its entries unnoticed.
+        let is_older_sole_voter =
+            self.shared.older_than.get().is_some() && is_sole_voter(metrics, self.shared.node);
         for (node, peer) in self.peers(metrics) {
             let Some(reply) = replies.get(&node) else { continue };
             // A leader has all that was committed up to its own term.
@@ -259,7 +300,7 @@ impl StartupCheck {
                 .filter(|end| end.leader_id >= committed.leader_id && end.index < committed.index);
             let differs = self.differs(reply.compared.as_ref()).or(short.map(|end| end.index + 1));
             match differs {
-                Some(index) if reply.leader != 0 => {
+                Some(index) if reply.leader != 0 || is_older_sole_voter => {
                     let first = self.first_difference(node, &peer, index).await;
                     return Err(ExitReason::Ahead { first, last: committed.index });
                 }

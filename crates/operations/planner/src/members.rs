@@ -193,7 +193,7 @@ impl Planner<'_> {
         let mut impairments = Vec::new();
         for report in hsms.iter().filter_map(|hsm| self.state.report(hsm).ok()) {
             // Others bring an older disk up to date once they have a leader.
-            if report.status.older_by.is_some() && hsms.len() > 1 {
+            if report.status.older_by.is_some() && report.status.ahead_by == 0 && hsms.len() > 1 {
                 if self.state.leader().is_some() {
                     continue;
                 }

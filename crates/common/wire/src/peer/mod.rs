@@ -591,7 +591,7 @@ impl PeerReply {
 }
 
 impl PeerMember {
-    fn check(&self) -> Result<(), FrameError> {
+    pub(crate) fn check(&self) -> Result<(), FrameError> {
         within(self.hsm_id.len(), PEER_TEXT_BYTES_MAX)?;
         within(self.address.len(), PEER_TEXT_BYTES_MAX)?;
         within(self.zone.len(), PEER_TEXT_BYTES_MAX)?;
@@ -599,7 +599,7 @@ impl PeerMember {
     }
 }
 
-fn within(bytes: usize, limit: usize) -> Result<(), FrameError> {
+pub(crate) fn within(bytes: usize, limit: usize) -> Result<(), FrameError> {
     if bytes > limit { Err(FrameError::TooLong { bytes, limit }) } else { Ok(()) }
 }
 

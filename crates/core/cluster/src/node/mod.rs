@@ -1,5 +1,6 @@
 //! One HSM's part in the cluster: the [`Replicator`] of its engine, and a peer of the others.
 
+mod introduction;
 mod replicator;
 
 use std::collections::BTreeMap;
@@ -110,6 +111,7 @@ impl Node {
         let members = members.transpose()?.unwrap_or_default();
         let applied = applied.position.as_ref().map(payload::log_id);
         let newcomer = disk.log_state().last.is_none();
+        let awaits_introductions = options.awaits_introductions && state.members().count() == 1;
         let (boot, reader) = (disk.boot(), disk.reader());
         let proposals = Arc::new(ProposalQueue::default());
         let fatal: Arc<dyn Fn(&Error) + Send + Sync> = {
@@ -147,7 +149,8 @@ impl Node {
             observer: options.observer,
             fatal,
             applied: tokio::sync::watch::Sender::new(applied.map_or(0, |id| id.index + 1)),
-            older_than,
+            older_than: older_than.map_or_else(OnceLock::new, OnceLock::from),
+            awaits_introductions: awaits_introductions.into(),
             address: options.address,
             leader_committed: 0.into(),
             cleared: (newcomer && older_than.is_none()).into(),
@@ -330,7 +333,7 @@ impl Node {
             fence: self.shared.fence.get(),
             changing: voter_selection::is_changing(&self.shared, &metrics),
             disk: self.shared.storage.durable().position(self.shared.node, self.shared.boot.number),
-            older_than: self.shared.older_than,
+            older_than: self.shared.older_than.get().copied(),
             ended: self.shared.ended.get().copied(),
             twin: self.shared.contacts.twin(),
             leader_committed: self.shared.leader_committed.load(Ordering::Acquire),
@@ -423,7 +426,7 @@ impl Node {
     /// member that has only the log's beginning.
     #[must_use]
     pub fn may_serve(&self) -> bool {
-        self.shared.older_than.is_none()
+        self.shared.older_than.get().is_none()
             && self.shared.ended.get().is_none()
             && !self.replays_the_past()
     }

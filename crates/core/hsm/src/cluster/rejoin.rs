@@ -29,11 +29,12 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Waits for a new number from a member, then restarts with it. Also returns if it is refused.
-pub(crate) fn begin(hsm: &Arc<Hsm>, membership: Membership, why: &'static str) {
+pub(crate) fn begin(hsm: &Arc<Hsm>, mut membership: Membership, why: &'static str) {
     tracing::error!("this HSM is rejoining its cluster with an empty store: {why}");
     let old = hsm.member();
     hsm.retire(why);
     if let Some(old) = old {
+        membership.add_peers(&old.node.introduced());
         old.node.stop();
     }
     loop {

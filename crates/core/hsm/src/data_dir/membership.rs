@@ -93,6 +93,15 @@ impl Membership {
         Self { peers: peers.take(MEMBERS_MAX).collect(), ..self.clone() }
     }
 
+    /// Adds the members whose device keys it does not list. Skips invalid ones.
+    pub(crate) fn add_peers(&mut self, members: &[PeerMember]) {
+        for peer in members.iter().filter_map(KnownPeer::of) {
+            if self.peers.iter().all(|known| known.device_key != peer.device_key) {
+                self.peers.push(peer);
+            }
+        }
+    }
+
     /// Whether it is the HSM that the cluster began with: it makes the log's first entries.
     pub(crate) fn is_founder(&self) -> bool {
         self.node == FIRST

@@ -188,11 +188,21 @@ impl Hsm {
     /// Saves the disk's log position in the rollback marker.
     pub(crate) fn save_position(&self, node: &Node) {
         let marker = lock(&self.rollback_marker);
+        let Some(marker) = &*marker else { return };
         let status = node.status();
-        if let (Some(marker), None) = (&*marker, status.older_than)
-            && !node.disk_is_full()
+        let position = match status.older_than {
+            None => status.disk,
+            // A member has said so, and may be down at the next start.
+            Some(reached)
+                if marker.position().is_some_and(|it| it.progress() < reached.progress()) =>
+            {
+                reached
+            }
+            Some(_) => return,
+        };
+        if !node.disk_is_full()
             && !node.has_unlogged_loss()
-            && let Err(e) = marker.keep(&status.disk)
+            && let Err(e) = marker.keep(&position)
         {
             tracing::warn!("cannot write the rollback marker: {e}");
         }
@@ -380,6 +390,8 @@ impl Hsm {
             remembered: remembered.filter(|_| fence.is_none()),
             address: self.peer().address,
             welcomed_by: membership.peers().collect(),
+            // A server's snapshot includes the rollback marker. Only the process's start meets this condition.
+            awaits_introductions: self.is_supervised() && membership.took_part() && fence.is_none(),
             ..NodeOptions::default()
         };
         let node = self.open_node(folder, &membership, fence, options)?;

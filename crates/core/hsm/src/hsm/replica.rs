@@ -51,6 +51,11 @@ impl Hsm {
             Some(transport) => transport.clone(),
             None => Arc::new(NoTransport),
         };
-        Ok(Node::open_blocking(&self.runtime, Box::new(disk), state, secrets, transport, options)?)
+        let node =
+            Node::open_blocking(&self.runtime, Box::new(disk), state, secrets, transport, options)?;
+        if let Some(transport) = &self.transport {
+            transport.set_caller(&node);
+        }
+        Ok(node)
     }
 }

@@ -45,6 +45,9 @@ use crate::{Config, Endpoint, Error, backup, data_dir};
 
 /// Threads for port 2225 and consensus. Clients have their own.
 const WORKERS: usize = 2;
+/// The time in which a running member reaches an HSM that has started: a failed attempt to connect takes up to 0.8 s,
+/// and the pause after it 0.32 s.
+const INTRODUCTION_PERIOD: Duration = Duration::from_millis(1_500);
 /// The time to finish other HSMs' last requests.
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -182,6 +185,10 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
         .clone()
         .map(|input| watch_tamper_input(input, move |reason| zeroiser.zeroise(reason)));
     let tamper_input = tamper_input.transpose()?;
+    if let Some(member) = hsm.member() {
+        // Clients wait in the listeners' queues meanwhile.
+        member.node.wait_for_introductions(INTRODUCTION_PERIOD);
+    }
     tracing::info!(
         hsm = hsm.secrets.hsm_id,
         seal = crate::lock(&hsm.seal).kind.name(),

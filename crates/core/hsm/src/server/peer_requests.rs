@@ -6,6 +6,7 @@ use std::sync::Arc;
 use prost::Message;
 use strongroom_cluster::DeviceKeyHash;
 use strongroom_vault::{NodeId, Replicator as _};
+use strongroom_wire::greeting::Introduction;
 use strongroom_wire::joining::{WelcomeAnswer, WelcomeMessage};
 use strongroom_wire::leaving::{LeaveAnswer, LeaveMessage};
 use strongroom_wire::peer::{
@@ -24,6 +25,12 @@ pub(crate) struct PeerRequests(pub(crate) Arc<Hsm>);
 impl Responder for PeerRequests {
     fn lets_in(&self, from: IpAddr) -> bool {
         self.0.allows_management_from(from)
+    }
+
+    fn take_introduction(&self, from: &DeviceKeyHash, introduction: Introduction) {
+        if let Some(member) = self.0.member() {
+            member.node.take_introduction(from, introduction);
+        }
     }
 
     fn admits(&self, from: &DeviceKeyHash) -> bool {

@@ -108,9 +108,7 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     }
     reply.connections = member.service.as_ref().map_or(0, |service| service.engine.connections());
     let behind = node.leader_committed.max(node.committed).saturating_sub(node.applied);
-    // A new leader has all entries, and confirms that with its first write.
-    let is_returning = node.stale_for.is_some() && node.leader != Some(node.node);
-    let is_behind = behind > CATCHING_UP || is_returning || member.node.replays_the_past();
+    let is_behind = behind > CATCHING_UP || node.is_returning() || member.node.replays_the_past();
     let audit_bytes = member.node.audit_extent().bytes;
     let shared = member.node.state();
     reply.log_index = shared.durable().0;

@@ -11,6 +11,15 @@ use crate::driver::OperatorCommands;
 /// it automatically.
 pub fn impairment(cluster_dir: &ClusterDir, hsm: &StatusReply) -> Option<String> {
     let (id, option) = (&hsm.hsm_id, cluster_dir.dir_option());
+    if hsm.older_by.is_some() && hsm.ahead_by > 0 {
+        return Some(format!(
+            "{id} started from an older copy of its disk, and made {} log entries that the other HSMs lack. It does not \
+             serve. `strongroom replace {id}{option}` discards these entries, or `strongroom recover{option}` if the others \
+             have no leader. `strongroom recover --survivors {id}{option}` keeps them, and discards all changes that the \
+             others made since the copy",
+            hsm.ahead_by
+        ));
+    }
     if let Some(entries) = hsm.older_by {
         let discard = OperatorCommands::of(cluster_dir).accept_older_disk(id);
         return Some(format!(
@@ -46,8 +55,8 @@ pub fn impairment_problem(cluster_dir: &ClusterDir, hsm: &StatusReply) -> Option
         return (!hsm.twin.is_empty()).then(|| Problem::new(ProblemKind::DuplicateHsm, message));
     };
     let kind = match hsm {
-        StatusReply { older_by: Some(_), .. } => ProblemKind::OlderDisk,
         StatusReply { ahead_by: 1.., .. } => ProblemKind::AheadOfCluster,
+        StatusReply { older_by: Some(_), .. } => ProblemKind::OlderDisk,
         StatusReply { is_copy: true, .. } => ProblemKind::DuplicateHsm,
         _ => ProblemKind::DiskFull,
     };

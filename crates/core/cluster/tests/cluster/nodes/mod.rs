@@ -1,6 +1,7 @@
 //! Several nodes: a change that a majority has is never lost, and reaches every node.
 
 mod copies;
+mod introductions;
 mod members;
 mod support;
 

@@ -180,7 +180,7 @@ pub(crate) struct Cluster {
     pub(crate) remembered: BTreeMap<u64, DiskPosition>,
     root: TempDir,
     secrets: ClusterSecrets,
-    options: fn() -> NodeOptions,
+    pub(crate) options: fn() -> NodeOptions,
     sequence: AtomicU64,
     // Last: the nodes' tasks run on it.
     pub(crate) runtime: Runtime,
@@ -218,20 +218,25 @@ impl Cluster {
     pub(crate) fn of(count: u64) -> Self {
         let mut cluster =
             Self::one(|| NodeOptions { manage_membership: false, ..NodeOptions::default() });
+        cluster.grow_to(count);
+        cluster
+    }
+
+    /// Adds voters to a cluster of one.
+    pub(crate) fn grow_to(&mut self, count: u64) {
         for number in 2..=count {
-            cluster.prepare(number);
-            cluster.start(number);
-            let leader = cluster.node(1);
+            self.prepare(number);
+            self.start(number);
+            let leader = self.node(1);
             let added = leader.add_learner(NodeId(number), peer(number));
-            cluster.runtime.block_on(added).unwrap();
-            cluster.eventually("it catches up", |cluster| {
+            self.runtime.block_on(added).unwrap();
+            self.eventually("it catches up", |cluster| {
                 cluster.node(number).state().durable() == cluster.node(1).state().durable()
                     && cluster.node(number).status().leader == Some(NodeId(1))
             });
             let voters: Vec<NodeId> = (1..=number).map(NodeId).collect();
-            cluster.runtime.block_on(leader.set_voters(&voters)).unwrap();
+            self.runtime.block_on(leader.set_voters(&voters)).unwrap();
         }
-        cluster
     }
 
     /// A folder for a node that has none.

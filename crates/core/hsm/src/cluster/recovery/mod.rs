@@ -144,7 +144,9 @@ fn check_majority_lost(status: &NodeStatus, survivors: &[NodeId]) -> Result<(), 
         .filter(|member| member.role != MemberRole::Learner)
         .map(|member| member.node)
         .collect();
-    let left = voters.iter().filter(|voter| survivors.contains(voter)).count();
+    // An older disk does not vote.
+    let can_vote = |voter: &NodeId| *voter != status.node || status.older_than.is_none();
+    let left = voters.iter().filter(|voter| survivors.contains(voter) && can_vote(voter)).count();
     if left > voters.len() / 2 {
         return Err(RecoveryError::NotNow(format!(
             "{left} of {} voters are left, which is a majority: start them and wait for a leader",

@@ -8,15 +8,15 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use strongroom_cluster::{DeviceKeyHash, TransportError};
+use strongroom_cluster::{DeviceKeyHash, Node, TransportError};
 use strongroom_wire::frame::FrameError;
 use strongroom_wire::greeting::{Greeting, Lane};
-use strongroom_wire::limits::PEER_SMALL_FRAME_BYTES_MAX;
+use strongroom_wire::limits::PEER_GREETING_BYTES_MAX;
 use strongroom_wire::negotiate;
 use strongroom_wire::peer::PeerReply;
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
@@ -77,6 +77,8 @@ pub(super) struct Destination {
     pub(super) lane: Lane,
     pub(super) tls: Arc<ClientConfig>,
     pub(super) versions: Arc<PeerVersions>,
+    /// The node that calls.
+    pub(super) caller: Arc<Mutex<Weak<Node>>>,
 }
 
 /// Where a lane leads.
@@ -182,10 +184,13 @@ impl Destination {
 
     async fn greet(&self, stream: Stream) -> Result<PeerConnection, FrameError> {
         let (reader, mut writer) = tokio::io::split(stream);
-        let greeting = Greeting::new(env!("CARGO_PKG_VERSION"), self.lane);
-        send(&mut writer, &greeting, PEER_SMALL_FRAME_BYTES_MAX).await?;
+        let caller = lock(&self.caller).upgrade();
+        let introduction = caller.and_then(|node| node.introduction(&self.device));
+        let greeting =
+            Greeting { introduction, ..Greeting::new(env!("CARGO_PKG_VERSION"), self.lane) };
+        send(&mut writer, &greeting, PEER_GREETING_BYTES_MAX).await?;
         let mut reader = FrameReader::new(reader);
-        let answer = reader.next(PEER_SMALL_FRAME_BYTES_MAX, Greeting::parse).await?;
+        let answer = reader.next(PEER_GREETING_BYTES_MAX, Greeting::parse).await?;
         if negotiate(answer.api_level_min, answer.api_level_max).is_none() {
             return Err(io::Error::other(
                 "the two HSMs have no protocol version in common; upgrade the older one",

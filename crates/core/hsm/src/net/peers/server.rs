@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use strongroom_cluster::DeviceKeyHash;
 use strongroom_wire::frame::FrameError;
-use strongroom_wire::greeting::{Greeting, Lane};
-use strongroom_wire::limits::PEER_SMALL_FRAME_BYTES_MAX;
+use strongroom_wire::greeting::{Greeting, Introduction, Lane};
+use strongroom_wire::limits::PEER_GREETING_BYTES_MAX;
 use strongroom_wire::negotiate;
 use strongroom_wire::peer::{PeerReply, PeerRequest};
 use tokio::io::AsyncWrite;
@@ -52,6 +52,9 @@ pub(crate) type ResponseFuture = Pin<Box<dyn Future<Output = PeerReply> + Send>>
 pub(crate) trait Responder: Send + Sync + 'static {
     /// Whether the cluster's security group lets an address in.
     fn lets_in(&self, from: IpAddr) -> bool;
+
+    /// Takes any caller's introduction, before it is admitted.
+    fn take_introduction(&self, from: &DeviceKeyHash, introduction: Introduction);
 
     /// Whether the HSM of this key may ask anything. Asked for every request.
     fn admits(&self, from: &DeviceKeyHash) -> bool;
@@ -229,17 +232,20 @@ impl Connection {
     async fn greet(&self, stream: TcpStream) -> Result<AcceptedPeer, CloseReason> {
         let stream = self.shared.acceptor.accept(stream).await?;
         let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let device = certificates
-            .first()
-            .and_then(|certificate| device_key(certificate).ok())
-            .filter(|device| self.shared.responder.admits(device))
-            .ok_or(CloseReason::NotAdmitted)?;
+        let device = certificates.first().and_then(|certificate| device_key(certificate).ok());
+        let device = device.ok_or(CloseReason::NotAdmitted)?;
         let (reader, mut writer) = tokio::io::split(stream);
         let mut reader = FrameReader::new(reader);
-        let greeting = reader.next(PEER_SMALL_FRAME_BYTES_MAX, Greeting::parse).await?;
+        let greeting = reader.next(PEER_GREETING_BYTES_MAX, Greeting::parse).await?;
+        if let Some(introduction) = greeting.introduction {
+            self.shared.responder.take_introduction(&device, introduction);
+        }
+        if !self.shared.responder.admits(&device) {
+            return Err(CloseReason::NotAdmitted);
+        }
         let lane = Lane::try_from(greeting.lane).map_err(|_| CloseReason::Version)?;
         let answer = Greeting::new(env!("CARGO_PKG_VERSION"), lane);
-        send(&mut writer, &answer, PEER_SMALL_FRAME_BYTES_MAX).await?;
+        send(&mut writer, &answer, PEER_GREETING_BYTES_MAX).await?;
         negotiate(greeting.api_level_min, greeting.api_level_max).ok_or(CloseReason::Version)?;
         self.shared.versions.note(device, greeting.version);
         Ok((reader, writer, device, lane))

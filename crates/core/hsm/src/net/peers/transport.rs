@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use strongroom_cluster::{CallFuture, DeviceKeyHash, Peer, Transport, TransportError};
+use strongroom_cluster::{CallFuture, DeviceKeyHash, Node, Peer, Transport, TransportError};
 use strongroom_vault::NodeId;
 use strongroom_wire::frame;
 use strongroom_wire::greeting::Lane;
@@ -29,6 +29,8 @@ pub(crate) struct PeerTransport {
     versions: Arc<PeerVersions>,
     source: IpAddr,
     alternatives: Arc<AlternativeAddresses>,
+    /// The node whose introduction each greeting carries.
+    caller: Arc<Mutex<Weak<Node>>>,
     /// One task for each peer and lane. It holds a connection while in use.
     lanes: Mutex<HashMap<(DeviceKeyHash, Lane), LaneTask>>,
 }
@@ -47,9 +49,14 @@ impl PeerTransport {
         versions: Arc<PeerVersions>,
         source: IpAddr,
     ) -> Arc<Self> {
-        let (alternatives, lanes) = Default::default();
+        let (alternatives, caller, lanes) = Default::default();
         let source = source.to_canonical();
-        Arc::new(Self { runtime, identity, versions, source, alternatives, lanes })
+        Arc::new(Self { runtime, identity, versions, source, alternatives, caller, lanes })
+    }
+
+    /// Introduces `node` on each connection from now on.
+    pub(crate) fn set_caller(&self, node: &Arc<Node>) {
+        *lock(&self.caller) = Arc::downgrade(node);
     }
 
     /// Gives an HSM an alternative address, until the next one, the end of the process, or the membership agrees.
@@ -96,6 +103,7 @@ impl PeerTransport {
             lane,
             tls,
             versions: Arc::clone(&self.versions),
+            caller: Arc::clone(&self.caller),
         };
         let (jobs, queue) = mpsc::channel(WAITING_MAX);
         // The task ends when its sender goes: here, if the listed address has changed.
