@@ -4,7 +4,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from harness import INIT, KIT, Server, assert_healthy, labels, make_key, problems, strongroom, wait_for
+from harness import INIT, KIT, Server, assert_healthy, labels, make_key, problems, refused, strongroom, wait_for
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish
@@ -55,12 +55,17 @@ with case("late_peer_stops_the_first_which_can_go_on_alone"):
     second.kill()
     first.start()
     wait_for("it serves", lambda: first.metric("strongroom_hsm_serving"))
+    # Its log outgrows the other's.
+    for number in range(15):
+        make_key("c", f"own-{number}")
     second.start()
     wait_for("status names the entries", lambda: problems("c", "ahead-of-cluster"))
     wait_for("it stops serving", lambda: first.metric("strongroom_hsm_serving") == 0)
+    recover = ["recover", "--survivors", next(first.dir.glob("hsms/*")).name, "--dir", "c", *KIT, "--yes"]
+    refused("can't fence it", *recover)
     second.lose()
-    strongroom("recover", "--survivors", next(first.dir.glob("hsms/*")).name, "--dir", "c", *KIT, "--yes")
+    strongroom(*recover)
     make_key("c", "alone")
-    assert "later" not in labels("c")
+    assert labels("c") == {"alone", *(f"own-{number}" for number in range(15))}
 
 finish("early_snapshot")

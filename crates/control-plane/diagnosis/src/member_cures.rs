@@ -131,6 +131,8 @@ impl MemberState<'_> {
                 ProblemKind::HsmDataLost,
                 format!("the HSM of {name} has lost its data: run {replace}"),
             ),
+            // Its own problem has the cure.
+            Ok(status) if status.ahead_by > 0 => return None,
             Ok(status) if !with_outdated_membership(&[self.best, status]).is_empty() => (
                 ProblemKind::MemberListOutdated,
                 format!(

@@ -138,7 +138,7 @@ impl StartupCheck {
                 hsm,
                 last,
                 committed,
-                "this disk is an old copy: a member has later entries"
+                "this disk is an old copy: a member has entries that it lacks"
             );
         }
         let mut members = self.shared.contacts.introduced();

@@ -2,7 +2,7 @@
 //!
 //! Such a node knows no peer that it could ask, and admits none. So each member introduces itself when it connects, and
 //! proves that it has the cluster's secrets. Nothing is committed without a sole voter: if a member has a committed entry
-//! beyond that voter's log, the voter has lost it.
+//! beyond that voter's log, or joined without its knowledge, the voter has lost entries.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl Node {
     pub fn take_introduction(&self, from: &DeviceKeyHash, introduction: Introduction) {
         let committed = introduction.committed;
         let is_newer = is_sole_voter(&self.metrics(), self.shared.node)
-            && self.log.last().is_some_and(|last| last.index < committed)
+            && self.lacks_entries_of(from, committed)
             // A recovery has given up the entries under a lower fence.
             && introduction.fence >= self.fence()
             && self.has_valid_proof(from, &introduction)
@@ -56,6 +56,17 @@ impl Node {
         {
             self.shared.contacts.met_newer_member(NewerMember { node, peer, committed });
         }
+    }
+
+    /// For a sole voter: whether a member with entries up to `committed` has some that this node has lost.
+    fn lacks_entries_of(&self, member: &DeviceKeyHash, committed: u64) -> bool {
+        // An old copy that has served for a while may have the longer log. Once it has applied that, it knows every
+        // HSM that it has ever welcomed.
+        let is_unknown =
+            || self.is_alone() && self.shared.state.read().member_by_key(member).is_none();
+        self.shared.older_than.get().is_some()
+            || self.log.last().is_some_and(|last| last.index < committed)
+            || is_unknown()
     }
 
     /// Only the current epoch counts: a removed member may have kept the earlier keys.

@@ -146,7 +146,7 @@ impl Node {
     }
 
     /// Whether this node is the only member and leads, so it knows every acknowledged change.
-    fn is_alone(&self) -> bool {
+    pub(super) fn is_alone(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         let term = metrics.last_applied.map(|id| id.leader_id.term);

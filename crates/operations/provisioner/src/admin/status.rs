@@ -13,8 +13,8 @@ pub fn impairment(cluster_dir: &ClusterDir, hsm: &StatusReply) -> Option<String>
     let (id, option) = (&hsm.hsm_id, cluster_dir.dir_option());
     if hsm.older_by.is_some() && hsm.ahead_by > 0 {
         return Some(format!(
-            "{id} started from an older copy of its disk, and made {} log entries that the other HSMs lack. It does not \
-             serve. `strongroom replace {id}{option}` discards these entries, or `strongroom recover{option}` if the others \
+            "{id} started from an older copy of its disk, and made at least {} log entries that the other HSMs lack. It does \
+             not serve. `strongroom replace {id}{option}` discards these entries, or `strongroom recover{option}` if the others \
              have no leader. `strongroom recover --survivors {id}{option}` keeps them, and discards all changes that the \
              others made since the copy",
             hsm.ahead_by
@@ -22,8 +22,14 @@ pub fn impairment(cluster_dir: &ClusterDir, hsm: &StatusReply) -> Option<String>
     }
     if let Some(entries) = hsm.older_by {
         let discard = OperatorCommands::of(cluster_dir).accept_older_disk(id);
+        // Entries that the copy has made itself hide the missing ones.
+        let count = if entries == 0 {
+            "an unknown number of".to_owned()
+        } else {
+            format!("at least {entries}")
+        };
         return Some(format!(
-            "{id} runs on an older copy of its disk, which lacks at least {entries} log entries. It does not vote or \
+            "{id} runs on an older copy of its disk, which lacks {count} log entries. It does not vote or \
              serve until the other HSMs have a leader: start them. If too few have current disks, `strongroom \
              recover{option}` continues with those. If the newer disks are lost for good, {discard} \
              discards the missing entries"

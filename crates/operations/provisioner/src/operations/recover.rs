@@ -14,7 +14,7 @@ use strongroom_wire::admin::{HsmState, RecoverySignature, RecoveryStatementReply
 use crate::admin::AdminClient;
 use crate::directory::{ClusterDir, clusters, read_file};
 use crate::driver::OperatorCommands;
-use crate::{Error, Progress, Result, certificates, driver, usage};
+use crate::{Error, Progress, Result, bail, certificates, driver, usage};
 
 /// The time for the other survivors to rejoin the one that has restarted the cluster.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,6 +54,7 @@ pub fn run(
         );
         return Ok(members);
     }
+    check_fencing(&description.hsms, &statuses, request.survivors, progress)?;
     let survivors = survivors(&description.hsms, statuses, request.survivors)?;
     let (mut admin, reply) = prepare(&cluster_dir, &survivors)?;
     let signed_before = !request.signatures.is_empty();
@@ -117,6 +118,42 @@ fn recovered_members(statuses: &[Result<StatusReply>], named: &[String]) -> Opti
         .then_some(members)
 }
 
+/// An older disk can't fence the HSMs that joined after it was copied. They would go on as a second cluster.
+fn check_fencing(
+    hsms: &[HsmDescription],
+    statuses: &[Result<StatusReply>],
+    named: &[String],
+    progress: &Progress,
+) -> Result {
+    let survivors =
+        || statuses.iter().flatten().filter(|it| named.contains(&it.hsm_id) && !it.witness);
+    // A current disk has the newest log, and knows all members.
+    let are_all_older = survivors().all(|it| it.older_by.is_some());
+    let Some(older) = survivors().max_by_key(|it| it.last).filter(|_| are_all_older) else {
+        return Ok(());
+    };
+    for (hsm, status) in hsms.iter().zip(statuses) {
+        if older.members.iter().any(|member| member.hsm_id == hsm.hsm_id) {
+            continue;
+        }
+        let problem = format!(
+            "the older disk of {} does not know {}, and can't fence it",
+            older.hsm_id,
+            hsm.name()
+        );
+        match status.as_ref().map(StatusReply::state) {
+            Ok(HsmState::Waiting | HsmState::Retired) => {}
+            Ok(_) => {
+                bail!("nothing was recovered: {problem}. Stop it for good, and repeat this command")
+            }
+            Err(_) => {
+                progress.step(format_args!("! {problem}: never start it again with its data"))
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Gets the statement from the most advanced survivor. The others refuse.
 fn prepare(
     cluster_dir: &ClusterDir,
@@ -147,7 +184,7 @@ fn survivors(
             return Err(Error::unknown_hsm(id));
         }
     }
-    let mut survivors = Vec::new();
+    let (mut survivors, mut has_older) = (Vec::new(), false);
     for (hsm, status) in hsms.iter().zip(statuses) {
         let is_named = named.contains(&hsm.hsm_id);
         let has_keys = |status: &StatusReply| {
@@ -160,8 +197,14 @@ fn survivors(
                 survivors.push(hsm.clone())
             }
             Err(e) if is_named => return Err(e),
-            _ => {}
+            Ok(status) => has_older |= status.older_by.is_some(),
+            Err(_) => {}
         }
+    }
+    if survivors.is_empty() && has_older {
+        let message = "cannot recover: only HSMs with older disks respond. Start the others. If they are lost for good, \
+                       `strongroom status` says how to continue from an older disk";
+        return Err(Error::NoLeader(message.to_owned()));
     }
     Ok(survivors)
 }

@@ -48,12 +48,13 @@ fn member_of_a_later_epoch_shows_that_the_disk_is_old() {
 }
 
 #[test]
-fn late_introduction_ends_the_node_and_keeps_its_entries() {
+fn late_introduction_ends_a_node_with_the_longer_log() {
     let mut cluster = with_early_copy();
+    let introduction = Introduction { committed: 1, ..introduction_of_two(&cluster, 1) };
     cluster.start(1);
     cluster.node(1).wait_for_introductions(Duration::ZERO);
     assert!(cluster.node(1).ready(TIMEOUT));
-    cluster.node(1).take_introduction(&peer(2).device_key, introduction_of_two(&cluster, 1));
+    cluster.node(1).take_introduction(&peer(2).device_key, introduction);
     cluster.eventually("it ends", |cluster| {
         matches!(cluster.ended(1), Some(ExitReason::Ahead { .. }))
     });
@@ -87,7 +88,7 @@ fn proof_of_an_earlier_epoch_is_ignored() {
 }
 
 #[test]
-fn member_without_later_entries_is_ignored() {
+fn unknown_member_without_later_entries_is_ignored_at_the_start() {
     let cluster = with_early_copy();
     let introduction = Introduction { committed: 1, ..introduction_of_two(&cluster, 1) };
     assert_ignored(cluster, 2, introduction);
