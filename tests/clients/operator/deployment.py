@@ -182,6 +182,11 @@ class Deployment:
             for hsm in self.members:
                 hsm.is_removed = hsm.id not in ids
             self.members = [hsm for hsm in self.hsms.values() if hsm.id in ids]
+        else:
+            # An HSM may have joined and then failed, and taken the majority with it.
+            memberships = filter(None, (hsm.membership() for hsm in self.members))
+            ids = {peer["hsm-id"] for membership in memberships for peer in membership["peers"]}
+            self.members += [hsm for hsm in self.hsms.values() if hsm.id in ids and not hsm.is_removed and hsm not in self.members]
         return leader
 
     def probe(self, seconds):

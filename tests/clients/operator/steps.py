@@ -184,7 +184,9 @@ def check(deployment, is_protected=False):
     if not deployment.probe(45 if is_expected else 0):
         check_secrets(deployment)
         require("2", not is_protected, "the cluster took changes before this step, and takes none now")
-        require("2", not is_expected, "a majority is sound, but the cluster takes no changes")
+        # The step may have added a member.
+        deployment.update_members()
+        require("2", not (is_expected and deployment.must_take_changes()), "a majority is sound, but the cluster takes no changes")
         log("    the cluster takes no changes")
     check_health(deployment)
     deployment.update_members()
