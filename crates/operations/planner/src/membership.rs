@@ -32,7 +32,7 @@ pub fn refresh(state: &Observation) -> Result<(ClusterDescription, RefreshOutcom
     let found = state.description();
     let joined = found.hsms.iter().filter(|hsm| has_joined(hsm));
     let locations: Vec<_> = joined.filter_map(HsmDescription::location).cloned().collect();
-    if let Some(description) = refresh_from(state, &locations) {
+    if let Some(description) = confirmed_by(state, &locations, locations.len()) {
         return Ok((description, RefreshOutcome::Confirmed));
     }
     let statuses = own_statuses(state, &mut found.clone(), &locations);
@@ -53,14 +53,25 @@ pub fn refresh(state: &Observation) -> Result<(ClusterDescription, RefreshOutcom
     Ok((found.clone(), problem.map_or(RefreshOutcome::Unconfirmed, outdated)))
 }
 
-/// The same from these servers; `None` unless most of them agree.
+/// The same from servers that the owner has named; `None` unless most of them agree.
 pub fn refresh_from(
     state: &Observation,
     locations: &[ServerLocation],
 ) -> Option<ClusterDescription> {
+    // Another directory's command may have been interrupted before its new HSM joined. That HSM can confirm nothing.
+    let mut joining = joining_hsms(state, locations);
+    joining.retain(|hsm_id| state.description().hsm(hsm_id).is_err());
+    confirmed_by(state, locations, locations.len() - joining.len())
+}
+
+fn confirmed_by(
+    state: &Observation,
+    locations: &[ServerLocation],
+    asked: usize,
+) -> Option<ClusterDescription> {
     let mut description = state.description().clone();
     let statuses = own_statuses(state, &mut description, locations);
-    adopt_members(&mut description, majority_members(&statuses, locations.len())?, locations);
+    adopt_members(&mut description, majority_members(&statuses, asked)?, locations);
     adopt_distrust(&mut description, &statuses);
     Some(description)
 }
@@ -71,12 +82,8 @@ pub fn rebuild(
     locations: &[ServerLocation],
 ) -> Result<ClusterDescription, Refusal> {
     let statuses = member_statuses(state, locations);
-    // While `init` or `restore` is unfinished, the other servers are yet to join. Each certificate counts once.
-    let claimed = locations.iter().filter_map(|it| state.server(it)?.claimed());
-    let joining = claimed.filter(|it| {
-        it.has_no_cluster() && statuses.iter().all(|member| member.hsm_id != it.hsm_id)
-    });
-    let asked = locations.len() - joining.map(|it| &it.hsm_id).collect::<BTreeSet<_>>().len();
+    // While `init` or `restore` is unfinished, the other servers are yet to join.
+    let asked = locations.len() - joining_hsms(state, locations).len();
     let mut description = state.description().clone();
     let Some(members) = majority_members(&statuses, asked) else {
         let names: Vec<_> = locations.iter().map(ToString::to_string).collect();
@@ -115,6 +122,16 @@ pub fn describe(hsm_id: String, location: &ServerLocation, address: IpAddr) -> H
     let server =
         Some(ServerDescription { location: location.clone(), has_joined: false, replaces: None });
     HsmDescription { server, ..HsmDescription::new(hsm_id, address, location.port_offset, "") }
+}
+
+/// The HSMs on these servers that are yet to join. Each certificate counts once, and not beside a member of its id.
+fn joining_hsms<'a>(state: &'a Observation, locations: &[ServerLocation]) -> BTreeSet<&'a str> {
+    let members = member_statuses(state, locations);
+    let claimed = locations.iter().filter_map(|it| state.server(it)?.claimed());
+    claimed
+        .filter(|it| it.has_no_cluster() && members.iter().all(|member| member.hsm_id != it.hsm_id))
+        .map(|it| it.hsm_id.as_str())
+        .collect()
 }
 
 /// Why a server does not respond as a member.

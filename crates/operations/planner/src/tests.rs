@@ -292,6 +292,18 @@ fn server_that_only_a_record_names_proves_a_token() {
 }
 
 #[test]
+fn named_servers_update_a_directory_while_a_replacement_is_yet_to_join() {
+    let mut model = Model::cluster("a b");
+    model.report("b").status.set_state(strongroom_wire::admin::HsmState::Waiting);
+    // This copy of the directory is from before hsm-b took over its server.
+    "hsm-old".clone_into(&mut model.state.directory.description.hsms[1].hsm_id);
+    let (_, outcome) = membership::refresh(&model.state).unwrap();
+    assert!(matches!(outcome, membership::RefreshOutcome::Outdated(_)));
+    let updated = membership::refresh_from(&model.state, &locations("a b")).unwrap();
+    assert_eq!(Vec::from_iter(updated.hsms.iter().map(|it| &it.hsm_id)), ["hsm-a", "hsm-b"]);
+}
+
+#[test]
 fn lost_majority_keeps_an_earlier_commands_mark() {
     let mut model = Model::cluster("a b c");
     assert_eq!(model.run_for(Command::Leave { hsm: "c".to_owned(), force: true }, 2), None);
