@@ -138,4 +138,10 @@ for server, it in zip(servers, ids, strict=True):
     ran = attempt("zeroise", it, *DIR, *KIT)
     assert (ran.returncode == 0) != has_secrets(server), ran
 assert sum(map(has_secrets, servers)) == 1 and labels("prod") == made
+
+# A removal just after the majority is lost names `recover`, and not the survivor's removal.
+pair = [new_server(), new_server()]
+strongroom("init", *pair, "--dir", "pair", *INIT)
+pair[1].lose()
+refused("strongroom recover", "leave", pair[1], "--force", "--dir", "pair", *KIT)
 print("removals: done")

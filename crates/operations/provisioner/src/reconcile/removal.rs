@@ -193,6 +193,12 @@ impl<'a> Removal<'a> {
                 Err(obstacle @ RemovalObstacle::LastHsm) => {
                     return Err(self.refusal(&self.with_cure(&obstacle)));
                 }
+                // The leader has lost its majority since this command began. No other removal can help.
+                Err(_) if statuses.iter().all(|it| it.state() == HsmState::CutOff) => format!(
+                    "the cluster has no majority. Start the stopped HSMs. If they are lost for ever, `strongroom \
+                     recover{}` continues without them",
+                    self.cluster_dir.dir_option()
+                ),
                 Err(obstacle) => self.with_cure(&obstacle),
             };
             if started.elapsed() > obstacle_timeout(&remaining) {
