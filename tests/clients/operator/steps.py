@@ -185,8 +185,8 @@ def check(deployment, is_protected=False):
         check_secrets(deployment)
         require("2", not is_protected, "the cluster took changes before this step, and takes none now")
         # The step may have added a member.
-        deployment.update_members()
-        require("2", not (is_expected and deployment.must_take_changes()), "a majority is sound, but the cluster takes no changes")
+        has_majority = deployment.update_members() or deployment.must_take_changes()
+        require("2", not (is_expected and has_majority), "a majority is sound, but the cluster takes no changes")
         log("    the cluster takes no changes")
     check_health(deployment)
     deployment.update_members()

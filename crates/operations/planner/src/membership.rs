@@ -60,7 +60,10 @@ pub fn refresh_from(
 ) -> Option<ClusterDescription> {
     // Another directory's command may have been interrupted before its new HSM joined. That HSM can confirm nothing.
     let mut joining = joining_hsms(state, locations);
-    joining.retain(|hsm_id| state.description().hsm(hsm_id).is_err());
+    let statuses = member_statuses(state, locations);
+    let is_listed =
+        |hsm_id: &str| statuses.iter().flat_map(|it| &it.members).any(|it| it.hsm_id == hsm_id);
+    joining.retain(|hsm_id| is_listed(hsm_id) && state.description().hsm(hsm_id).is_err());
     confirmed_by(state, locations, locations.len() - joining.len())
 }
 

@@ -193,16 +193,16 @@ impl<'a> Removal<'a> {
                 Err(obstacle @ RemovalObstacle::LastHsm) => {
                     return Err(self.refusal(&self.with_cure(&obstacle)));
                 }
-                // The leader has lost its majority since this command began. No other removal can help.
-                Err(_) if statuses.iter().all(|it| it.state() == HsmState::CutOff) => format!(
-                    "the cluster has no majority. Start the stopped HSMs. If they are lost for ever, `strongroom \
-                     recover{}` continues without them",
-                    self.cluster_dir.dir_option()
-                ),
                 Err(obstacle) => self.with_cure(&obstacle),
             };
             if started.elapsed() > obstacle_timeout(&remaining) {
-                return Err(self.refusal(&problem));
+                // The leader may have lost its majority since this command began. No other removal helps then.
+                let are_all_cut_off = statuses.iter().all(|it| it.state() == HsmState::CutOff);
+                return Err(if are_all_cut_off {
+                    self.no_majority()
+                } else {
+                    self.refusal(&problem)
+                });
             }
             thread::sleep(CHECK_INTERVAL);
         }
@@ -326,6 +326,16 @@ impl<'a> Removal<'a> {
 
     fn refusal(&self, problem: &str) -> Error {
         Error::RemovalRefused(format!("cannot remove {}: {problem}", self.hsm.name()))
+    }
+
+    fn no_majority(&self) -> Error {
+        Error::NoLeader(format!(
+            "cannot remove {}: no HSM that responds has a majority. {}. If they are lost for ever, `strongroom \
+             recover{}` continues without them",
+            self.hsm.name(),
+            OperatorCommands::of(self.cluster_dir).start_hsms(),
+            self.cluster_dir.dir_option()
+        ))
     }
 
     fn no_receipt(&self) -> String {
