@@ -3,7 +3,7 @@
 use prost::Message as _;
 use strongroom_wire::admin::{AdminOperation, AdminReply, AdminRequest, Initialize};
 use strongroom_wire::frame;
-use strongroom_wire::greeting::{Greeting, Introduction, Lane};
+use strongroom_wire::greeting::{Greeting, Lane, MemberIntroduction};
 use strongroom_wire::joining::{WelcomeAnswer, WelcomeMessage};
 use strongroom_wire::limits::{FRAME_BYTES_BEFORE_ATTACH_MAX, PEER_TEXT_BYTES_MAX};
 use strongroom_wire::message::*;
@@ -152,7 +152,7 @@ pub(super) fn admin_seeds() -> Vec<Vec<u8>> {
 
 pub(super) fn joining_seeds() -> Vec<Vec<u8>> {
     let member = PeerMember { node: 1, device_key: vec![1; 32], ..PeerMember::default() };
-    let introduction = Some(Introduction {
+    let introduction = Some(MemberIntroduction {
         member: Some(member.clone()),
         fence: 1,
         committed: 9,

@@ -27,12 +27,12 @@ pub struct Greeting {
     pub lane: i32,
     /// Only from a caller, and not from 0.4.0 or earlier.
     #[prost(message, optional, tag = "5")]
-    pub introduction: Option<Introduction>,
+    pub introduction: Option<MemberIntroduction>,
 }
 
 /// Says who calls, for a receiver whose disk is from before the caller joined.
 #[derive(Clone, PartialEq, Message)]
-pub struct Introduction {
+pub struct MemberIntroduction {
     /// The caller.
     #[prost(message, optional, tag = "1")]
     pub member: Option<PeerMember>,

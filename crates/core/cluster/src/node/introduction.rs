@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use strongroom_crypto::{constant_time, symmetric};
 use strongroom_store::EpochKey;
-use strongroom_wire::greeting::Introduction;
+use strongroom_wire::greeting::MemberIntroduction;
 use strongroom_wire::peer::PeerMember;
 
 use super::Node;
@@ -27,10 +27,10 @@ fn proof(log_key: &EpochKey, from: &DeviceKeyHash, to: &DeviceKeyHash) -> Vec<u8
 impl Node {
     /// This node's introduction to another member; `None` from a witness, or before its log lists it.
     #[must_use]
-    pub fn introduction(&self, to: &DeviceKeyHash) -> Option<Introduction> {
+    pub fn introduction(&self, to: &DeviceKeyHash) -> Option<MemberIntroduction> {
         let secrets = self.shared.keys.as_ref()?.secrets.cluster().ok()?;
         let own = self.listed_peer()?;
-        Some(Introduction {
+        Some(MemberIntroduction {
             member: Some(own.to_member(self.shared.node)),
             fence: self.fence(),
             committed: self.log.committed()?.index,
@@ -41,7 +41,7 @@ impl Node {
 
     /// Hands a caller's introduction to the startup check, if it shows that this node has lost entries. The caller has
     /// proved the device key `from`.
-    pub fn take_introduction(&self, from: &DeviceKeyHash, introduction: Introduction) {
+    pub fn take_introduction(&self, from: &DeviceKeyHash, introduction: MemberIntroduction) {
         let committed = introduction.committed;
         let is_newer = is_sole_voter(&self.metrics(), self.shared.node)
             && self.lacks_entries_of(from, committed)
@@ -70,7 +70,7 @@ impl Node {
     }
 
     /// Only the current epoch counts: a removed member may have kept the earlier keys.
-    fn has_valid_proof(&self, from: &DeviceKeyHash, introduction: &Introduction) -> bool {
+    fn has_valid_proof(&self, from: &DeviceKeyHash, introduction: &MemberIntroduction) -> bool {
         let secrets = self.shared.keys.as_ref().and_then(|keys| keys.secrets.cluster().ok());
         let (Some(secrets), Some(own)) = (secrets, self.listed_peer()) else { return false };
         let expected = proof(secrets.log.current(), from, &own.device_key);

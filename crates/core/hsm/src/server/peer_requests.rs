@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prost::Message;
 use strongroom_cluster::DeviceKeyHash;
 use strongroom_vault::{NodeId, Replicator as _};
-use strongroom_wire::greeting::Introduction;
+use strongroom_wire::greeting::MemberIntroduction;
 use strongroom_wire::joining::{WelcomeAnswer, WelcomeMessage};
 use strongroom_wire::leaving::{LeaveAnswer, LeaveMessage};
 use strongroom_wire::peer::{
@@ -27,7 +27,7 @@ impl Responder for PeerRequests {
         self.0.allows_management_from(from)
     }
 
-    fn take_introduction(&self, from: &DeviceKeyHash, introduction: Introduction) {
+    fn take_introduction(&self, from: &DeviceKeyHash, introduction: MemberIntroduction) {
         if let Some(member) = self.0.member() {
             member.node.take_introduction(from, introduction);
         }

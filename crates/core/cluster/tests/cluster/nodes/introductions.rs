@@ -5,7 +5,7 @@ use std::time::Duration;
 use strongroom_cluster::{ExitReason, NodeOptions};
 use strongroom_store::RotationReason;
 use strongroom_vault::Replicator;
-use strongroom_wire::greeting::Introduction;
+use strongroom_wire::greeting::MemberIntroduction;
 
 use super::support::{Cluster, TIMEOUT, peer};
 
@@ -27,7 +27,7 @@ fn with_early_copy() -> Cluster {
     cluster
 }
 
-fn introduction_of_two(cluster: &Cluster, to: u64) -> Introduction {
+fn introduction_of_two(cluster: &Cluster, to: u64) -> MemberIntroduction {
     cluster.node(2).introduction(&peer(to).device_key).unwrap()
 }
 
@@ -50,7 +50,7 @@ fn member_of_a_later_epoch_shows_that_the_disk_is_old() {
 #[test]
 fn late_introduction_ends_a_node_with_the_longer_log() {
     let mut cluster = with_early_copy();
-    let introduction = Introduction { committed: 1, ..introduction_of_two(&cluster, 1) };
+    let introduction = MemberIntroduction { committed: 1, ..introduction_of_two(&cluster, 1) };
     cluster.start(1);
     cluster.node(1).wait_for_introductions(Duration::ZERO);
     assert!(cluster.node(1).ready(TIMEOUT));
@@ -62,7 +62,7 @@ fn late_introduction_ends_a_node_with_the_longer_log() {
 }
 
 /// Starts node 1, and gives it the introduction from the device of node `from`.
-fn assert_ignored(mut cluster: Cluster, from: u64, introduction: Introduction) {
+fn assert_ignored(mut cluster: Cluster, from: u64, introduction: MemberIntroduction) {
     cluster.start(1);
     cluster.node(1).take_introduction(&peer(from).device_key, introduction);
     cluster.node(1).wait_for_introductions(Duration::ZERO);
@@ -75,7 +75,7 @@ fn assert_ignored(mut cluster: Cluster, from: u64, introduction: Introduction) {
 fn proof_of_another_caller_is_ignored() {
     let cluster = with_early_copy();
     let member = Some(peer(4).to_member(4));
-    let introduction = Introduction { member, ..introduction_of_two(&cluster, 1) };
+    let introduction = MemberIntroduction { member, ..introduction_of_two(&cluster, 1) };
     assert_ignored(cluster, 4, introduction);
 }
 
@@ -90,6 +90,6 @@ fn proof_of_an_earlier_epoch_is_ignored() {
 #[test]
 fn unknown_member_without_later_entries_is_ignored_at_the_start() {
     let cluster = with_early_copy();
-    let introduction = Introduction { committed: 1, ..introduction_of_two(&cluster, 1) };
+    let introduction = MemberIntroduction { committed: 1, ..introduction_of_two(&cluster, 1) };
     assert_ignored(cluster, 2, introduction);
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use strongroom_cluster::DeviceKeyHash;
 use strongroom_wire::frame::FrameError;
-use strongroom_wire::greeting::{Greeting, Introduction, Lane};
+use strongroom_wire::greeting::{Greeting, Lane, MemberIntroduction};
 use strongroom_wire::limits::PEER_GREETING_BYTES_MAX;
 use strongroom_wire::negotiate;
 use strongroom_wire::peer::{PeerReply, PeerRequest};
@@ -54,7 +54,7 @@ pub(crate) trait Responder: Send + Sync + 'static {
     fn lets_in(&self, from: IpAddr) -> bool;
 
     /// Takes any caller's introduction, before it is admitted.
-    fn take_introduction(&self, from: &DeviceKeyHash, introduction: Introduction);
+    fn take_introduction(&self, from: &DeviceKeyHash, introduction: MemberIntroduction);
 
     /// Whether the HSM of this key may ask anything. Asked for every request.
     fn admits(&self, from: &DeviceKeyHash) -> bool;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use strongroom_cluster::{DeviceKeyHash, Peer, Transport, TransportError};
 use strongroom_vault::NodeId;
-use strongroom_wire::greeting::{Introduction, Lane};
+use strongroom_wire::greeting::{Lane, MemberIntroduction};
 use strongroom_wire::peer::{
     AppendEntries, LogEntry, PeerOperation, PeerReply, PeerRequest, PeerResult, PreVote, ReadIndex,
     SnapshotAck, SnapshotEnd,
@@ -63,7 +63,7 @@ impl Responder for Echo {
         true
     }
 
-    fn take_introduction(&self, _from: &DeviceKeyHash, _introduction: Introduction) {}
+    fn take_introduction(&self, _from: &DeviceKeyHash, _introduction: MemberIntroduction) {}
 
     fn admits(&self, from: &DeviceKeyHash) -> bool {
         *from == self.member && self.is_member.load(Ordering::Relaxed)
