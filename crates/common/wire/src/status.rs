@@ -218,6 +218,13 @@ impl StatusReply {
         self.level_known >= 4
     }
 
+    /// Whether its disk is an older copy that the other HSMs bring up to date once they have a leader. One with entries
+    /// of its own waits for the owner.
+    #[must_use]
+    pub fn awaits_repair(&self) -> bool {
+        self.older_by.is_some() && self.ahead_by == 0
+    }
+
     /// The cluster's [`BackupPosition::lineage`].
     #[must_use]
     pub fn lineage_id(&self) -> u64 {

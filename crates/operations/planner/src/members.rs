@@ -192,8 +192,7 @@ impl Planner<'_> {
     fn check_impairments(&self, hsms: &[&HsmDescription]) -> Need {
         let mut impairments = Vec::new();
         for report in hsms.iter().filter_map(|hsm| self.state.report(hsm).ok()) {
-            // Others bring an older disk up to date once they have a leader.
-            if report.status.older_by.is_some() && report.status.ahead_by == 0 && hsms.len() > 1 {
+            if report.status.awaits_repair() && hsms.len() > 1 {
                 if self.state.leader().is_some() {
                     continue;
                 }

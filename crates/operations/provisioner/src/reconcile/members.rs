@@ -195,9 +195,8 @@ pub(crate) fn wait_until_ready(
         let known = || statuses.iter().flatten();
         let leader =
             known().find(|status| status.leader == status.hsm_id && status.cut_off_ms == 0);
-        // Others bring an older disk up to date once they have a leader.
         let stuck = known().filter(|status| {
-            status.older_by.is_none() || (leader.is_none() && started.elapsed() > ELECTION_TIMEOUT)
+            !status.awaits_repair() || (leader.is_none() && started.elapsed() > ELECTION_TIMEOUT)
         });
         let impairments: Vec<_> =
             stuck.filter_map(|status| impairment(cluster_dir, status)).collect();
