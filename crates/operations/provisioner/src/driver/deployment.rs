@@ -73,9 +73,9 @@ impl<'a> OperatorCommands<'a> {
         }
     }
 
-    /// A sentence on starting HSMs that are down.
-    pub fn start_hsms(&self) -> String {
-        match self.deployment {
+    /// The cure for a lost majority: to start the HSMs that are down, or to go on without them.
+    pub fn regain_majority(&self) -> String {
+        let start = match self.deployment {
             Up => format!("`strongroom up{}` starts stopped HSMs", self.option),
             ControlPlane => {
                 "Check that the control plane runs, which starts stopped HSMs".to_owned()
@@ -84,7 +84,11 @@ impl<'a> OperatorCommands<'a> {
                 "Start the stopped servers, and check that they reach one another on port 2225"
                     .to_owned()
             }
-        }
+        };
+        format!(
+            "{start}. If they are lost for ever, `strongroom recover{}` continues without them",
+            self.option
+        )
     }
 
     /// The command that removes a lost HSM; `None` if that happens by itself.

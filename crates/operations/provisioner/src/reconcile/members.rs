@@ -68,11 +68,9 @@ pub fn connect_to_leader(
         }
         if found.is_empty() || started.elapsed() > timeout {
             let count = found.len();
-            let option = cluster_dir.dir_option();
-            let cure = OperatorCommands::of(cluster_dir).start_hsms();
+            let cure = OperatorCommands::of(cluster_dir).regain_majority();
             return Err(Error::NoLeader(format!(
-                "no majority: of {} HSMs, {count} respond as members, and none of them knows a leader. {cure}. If \
-                 they are lost for ever, `strongroom recover{option}` continues without them{}",
+                "no majority: of {} HSMs, {count} respond as members, and none of them knows a leader. {cure}{}",
                 hsms.len(),
                 driver::failure_lines(&statuses),
             )));

@@ -330,11 +330,9 @@ impl<'a> Removal<'a> {
 
     fn no_majority(&self) -> Error {
         Error::NoLeader(format!(
-            "cannot remove {}: no HSM that responds has a majority. {}. If they are lost for ever, `strongroom \
-             recover{}` continues without them",
+            "cannot remove {}: no HSM that responds has a majority. {}",
             self.hsm.name(),
-            OperatorCommands::of(self.cluster_dir).start_hsms(),
-            self.cluster_dir.dir_option()
+            OperatorCommands::of(self.cluster_dir).regain_majority()
         ))
     }
 
