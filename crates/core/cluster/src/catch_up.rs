@@ -14,9 +14,8 @@ use strongroom_wire::limits::CUT_OFF_MS;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::elections::ms;
-use crate::lock;
 use crate::options::Clock;
+use crate::{lock, ms};
 
 /// A node that misses this much time may have missed entries.
 pub(crate) const GAP_MIN: Duration = Duration::from_millis(CUT_OFF_MS);

@@ -20,7 +20,6 @@ use strongroom_wire::limits::CUT_OFF_MS;
 use strongroom_wire::peer::{PeerOperation, PeerResult, PreVote, PreVoteReply};
 use tokio::time::Instant;
 
-use crate::Error;
 use crate::catch_up::GAP_MIN;
 use crate::convert::{from_wire_log_id, to_wire_log_id};
 use crate::keepalive::KeepaliveSender;
@@ -30,6 +29,7 @@ use crate::options::ExitReason;
 use crate::raft::{LogId, Metrics, Raft};
 use crate::shared::{NodeShared, is_quorum, is_witness, known_voters, voters};
 use crate::startup_check::StartupCheck;
+use crate::{Error, ms};
 
 /// The timer's resolution.
 const TICK: Duration = Duration::from_millis(10);
@@ -278,8 +278,4 @@ pub(crate) fn would_grant(
     let theirs = question.last.as_ref().map(from_wire_log_id);
     // A witness may lead only to bring an HSM up to date.
     if is_witness(metrics, from) { theirs > last } else { theirs >= last }
-}
-
-pub(crate) fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -59,8 +59,8 @@ pub fn refresh_from(
     locations: &[ServerLocation],
 ) -> Option<ClusterDescription> {
     // Another directory's command may have been interrupted before its new HSM joined. That HSM can confirm nothing.
-    let mut joining = joining_hsms(state, locations);
     let statuses = member_statuses(state, locations);
+    let mut joining = joining_hsms(state, locations, &statuses);
     let is_listed =
         |hsm_id: &str| statuses.iter().flat_map(|it| &it.members).any(|it| it.hsm_id == hsm_id);
     joining.retain(|hsm_id| is_listed(hsm_id) && state.description().hsm(hsm_id).is_err());
@@ -86,7 +86,7 @@ pub fn rebuild(
 ) -> Result<ClusterDescription, Refusal> {
     let statuses = member_statuses(state, locations);
     // While `init` or `restore` is unfinished, the other servers are yet to join.
-    let asked = locations.len() - joining_hsms(state, locations).len();
+    let asked = locations.len() - joining_hsms(state, locations, &statuses).len();
     let mut description = state.description().clone();
     let Some(members) = majority_members(&statuses, asked) else {
         let names: Vec<_> = locations.iter().map(ToString::to_string).collect();
@@ -128,8 +128,11 @@ pub fn describe(hsm_id: String, location: &ServerLocation, address: IpAddr) -> H
 }
 
 /// The HSMs on these servers that are yet to join. Each certificate counts once, and not beside a member of its id.
-fn joining_hsms<'a>(state: &'a Observation, locations: &[ServerLocation]) -> BTreeSet<&'a str> {
-    let members = member_statuses(state, locations);
+fn joining_hsms<'a>(
+    state: &'a Observation,
+    locations: &[ServerLocation],
+    members: &[&StatusReply],
+) -> BTreeSet<&'a str> {
     let claimed = locations.iter().filter_map(|it| state.server(it)?.claimed());
     claimed
         .filter(|it| it.has_no_cluster() && members.iter().all(|member| member.hsm_id != it.hsm_id))
