@@ -322,5 +322,7 @@ pub fn tag_error(message: &str) -> ApiError {
 /// A member's name as AWS writes it in messages and events.
 pub fn camel(name: &str) -> String {
     let mut chars = name.chars();
-    chars.next().map_or_else(String::new, |first| first.to_lowercase().chain(chars).collect())
+    let mut text = String::with_capacity(name.len());
+    text.extend(chars.next().into_iter().flat_map(char::to_lowercase));
+    text + chars.as_str()
 }

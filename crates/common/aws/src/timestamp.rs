@@ -1,5 +1,6 @@
 //! Parses the times in AWS's protocols. All are in UTC, and none is before 1970.
 
+use std::cell::Cell;
 use std::sync::LazyLock;
 
 use time::format_description::well_known::Iso8601;
@@ -8,12 +9,22 @@ use time::{OffsetDateTime, PrimitiveDateTime};
 
 /// Parses exactly the form of `X-Amz-Date`, `20261124T150000Z`, to seconds since 1970.
 pub fn parse_basic(text: &str) -> Option<u64> {
+    thread_local! {
+        /// All requests of one second have the same text.
+        static LAST: Cell<Option<([u8; 16], u64)>> = const { Cell::new(None) };
+    }
     static FORMAT: LazyLock<Vec<BorrowedFormatItem<'static>>> = LazyLock::new(|| {
         parse_borrowed::<2>("[year][month][day]T[hour][minute][second]Z").expect("a valid format")
     });
     // The length rules out a sign before the year.
-    let time = PrimitiveDateTime::parse(text, &*FORMAT).ok().filter(|_| text.len() == 16)?;
-    time.assume_utc().unix_timestamp().try_into().ok()
+    let bytes: [u8; 16] = text.as_bytes().try_into().ok()?;
+    if let Some((_, seconds)) = LAST.get().filter(|(last, _)| *last == bytes) {
+        return Some(seconds);
+    }
+    let time = PrimitiveDateTime::parse(text, &*FORMAT).ok()?;
+    let seconds = time.assume_utc().unix_timestamp().try_into().ok()?;
+    LAST.set(Some((bytes, seconds)));
+    Some(seconds)
 }
 
 /// Parses ISO 8601, such as `2026-11-24T15:00:00.5Z` or `2026-11-24T15:00:00+00:00`, to milliseconds since 1970.
@@ -32,7 +43,9 @@ mod tests {
     #[test]
     fn basic_times_round_trip() {
         for time in [0, 951_782_399, 951_782_400, 1_795_532_400, 4_102_444_799] {
-            assert_eq!(parse_basic(&basic_time(time)), Some(time));
+            for _ in 0..2 {
+                assert_eq!(parse_basic(&basic_time(time)), Some(time));
+            }
         }
         assert_eq!(basic_time(1_440_938_160), "20150830T123600Z");
         for bad in [

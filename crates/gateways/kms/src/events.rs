@@ -79,7 +79,7 @@ pub(crate) struct RequestEvent {
 impl RequestEvent {
     pub(crate) fn begin() -> Self {
         Self {
-            id: uuid(crate::random().unwrap_or_default()),
+            id: request_id(),
             time_ms: crate::now_ms(),
             began: Instant::now(),
             name: "",
@@ -264,6 +264,22 @@ struct EventResource<'a> {
     arn: &'a str,
 }
 
+/// A random UUID. A call of the generator costs more than its bytes, so each draws for many requests.
+fn request_id() -> String {
+    const IDS_PER_CALL: usize = 32;
+    thread_local! {
+        static UNUSED: RefCell<Vec<[u8; 16]>> = const { RefCell::new(Vec::new()) };
+    }
+    UNUSED.with_borrow_mut(|unused| {
+        if unused.is_empty()
+            && let Ok(bytes) = crate::random::<{ 16 * IDS_PER_CALL }>()
+        {
+            unused.extend(bytes.as_chunks().0);
+        }
+        uuid(unused.pop().unwrap_or_default())
+    })
+}
+
 /// Formats a time once a second, not once for each request.
 fn event_time(seconds: u64) -> String {
     thread_local! {
@@ -319,4 +335,17 @@ fn shown(document: &Document) -> Document {
     Document::Map(
         shown.map(|(name, value)| (strongroom_aws::input::camel(name), value.clone())).collect(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn request_ids_are_distinct() {
+        let ids: BTreeSet<_> = (0..100).map(|_| request_id()).collect();
+        assert_eq!(ids.len(), 100);
+    }
 }
