@@ -22,6 +22,8 @@ const RATIO_MIN: f64 = 0.97;
 const ROUNDS_DEFAULT: usize = 21;
 /// A row that may be slower gets further series of rounds. All rounds count.
 const SERIES_MAX: usize = 5;
+/// A row that would then fail, but whose interval includes [`RATIO_MIN`], gets these too, without an early stop.
+const FINAL_SERIES: usize = 20;
 const ROUND_MS: u64 = 80;
 /// Several times as long as a store's checkpoint, which one round may leave to the next.
 const DISK_ROUND_MS: u64 = 500;
@@ -245,10 +247,12 @@ impl ReleaseComparison {
         }
         for _ in 0..SERIES_MAX {
             run_series(&mut runners, self.rounds, &mut rates)?;
-            let mut releases = rates[1..].iter().filter(|theirs| !theirs.is_empty());
-            if releases.all(|theirs| is_decided(&PairedRatio::of(&rates[0], theirs))) {
+            if ratios(&rates).all(|ratio| is_decided(&ratio)) {
                 break;
             }
+        }
+        if ratios(&rates).any(|ratio| ratio.median < RATIO_MIN && !is_decided(&ratio)) {
+            run_series(&mut runners, FINAL_SERIES * self.rounds, &mut rates)?;
         }
         print!("{name:<46}{:>8.0}/s{:>5} rounds", median(&rates[0]), rates[0].len());
         for (version, theirs) in self.versions.iter().zip(&rates).skip(1) {
@@ -270,6 +274,12 @@ impl ReleaseComparison {
         println!();
         Ok(())
     }
+}
+
+/// Today's ratio to each release that has the row.
+fn ratios(rates: &[Vec<f64>]) -> impl Iterator<Item = PairedRatio> {
+    let releases = rates[1..].iter().filter(|theirs| !theirs.is_empty());
+    releases.map(|theirs| PairedRatio::of(&rates[0], theirs))
 }
 
 /// Stopping as soon as the median reaches [`RATIO_MIN`] would let a slower row pass by chance.
