@@ -22,7 +22,7 @@ const RATIO_MIN: f64 = 0.97;
 const ROUNDS_DEFAULT: usize = 21;
 /// A row that may be slower gets further series of rounds. All rounds count.
 const SERIES_MAX: usize = 5;
-/// A row that would then fail, but whose interval includes [`RATIO_MIN`], gets these too, without an early stop.
+/// A row that would then fail gets these too, without an early stop. Among so many rows, some intervals miss by chance.
 const FINAL_SERIES: usize = 20;
 const ROUND_MS: u64 = 80;
 /// Several times as long as a store's checkpoint, which one round may leave to the next.
@@ -251,7 +251,7 @@ impl ReleaseComparison {
                 break;
             }
         }
-        if ratios(&rates).any(|ratio| ratio.median < RATIO_MIN && !is_decided(&ratio)) {
+        if ratios(&rates).any(|ratio| ratio.median < RATIO_MIN) {
             run_series(&mut runners, FINAL_SERIES * self.rounds, &mut rates)?;
         }
         print!("{name:<46}{:>8.0}/s{:>5} rounds", median(&rates[0]), rates[0].len());
