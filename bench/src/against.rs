@@ -251,7 +251,9 @@ impl ReleaseComparison {
                 break;
             }
         }
-        if ratios(&rates).any(|ratio| ratio.median < RATIO_MIN) {
+        // Durable keys stay, so that many more rounds could reach the token's limit.
+        let fills_token = name.starts_with(Work::DurableKey.name());
+        if !fills_token && ratios(&rates).any(|ratio| ratio.median < RATIO_MIN) {
             run_series(&mut runners, FINAL_SERIES * self.rounds, &mut rates)?;
         }
         print!("{name:<46}{:>8.0}/s{:>5} rounds", median(&rates[0]), rates[0].len());
