@@ -111,6 +111,14 @@ fn repair(hsm: &Arc<Hsm>, membership: Membership) {
 }
 
 fn ended(hsm: &Arc<Hsm>, why: ExitReason, membership: Membership) {
+    if why != ExitReason::Removed {
+        // A node can end while its HSM still starts. The start would then overwrite the state that is set here.
+        hsm.wait_for_member_start();
+        let is_replaced = hsm.member().is_some_and(|it| it.node.status().ended.is_none());
+        if is_replaced {
+            return;
+        }
+    }
     match why {
         ExitReason::Removed => hsm.was_removed(),
         // A person has to decide, and the status says what about.

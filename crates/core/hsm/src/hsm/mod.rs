@@ -324,6 +324,11 @@ impl Hsm {
         Ok(())
     }
 
+    /// Waits until a start or restart that is in progress has set the membership state.
+    pub(crate) fn wait_for_member_start(&self) {
+        drop(lock(&self.folder));
+    }
+
     /// Runs `change` on the unused data folder of a waiting HSM.
     ///
     /// # Errors
