@@ -27,6 +27,12 @@ fn with_early_copy() -> Cluster {
     cluster
 }
 
+/// Starts node 1. It ignores introductions until Raft has reported its membership: a real peer connects again.
+fn start_copy(cluster: &mut Cluster) {
+    cluster.start(1);
+    cluster.eventually("it lists itself", |cluster| !cluster.node(1).status().members.is_empty());
+}
+
 fn introduction_of_two(cluster: &Cluster, to: u64) -> MemberIntroduction {
     cluster.node(2).introduction(&peer(to).device_key).unwrap()
 }
@@ -40,7 +46,7 @@ fn rotate_secrets(cluster: &Cluster, number: u64) {
 fn member_of_a_later_epoch_shows_that_the_disk_is_old() {
     let mut cluster = with_early_copy();
     rotate_secrets(&cluster, 2);
-    cluster.start(1);
+    start_copy(&mut cluster);
     cluster.node(1).take_introduction(&peer(2).device_key, introduction_of_two(&cluster, 1));
     cluster.eventually("it ends", |cluster| cluster.ended(1) == Some(ExitReason::RolledBack));
     assert!(!cluster.node(1).may_serve());
@@ -63,7 +69,7 @@ fn late_introduction_ends_a_node_with_the_longer_log() {
 
 /// Starts node 1, and gives it the introduction from the device of node `from`.
 fn assert_ignored(mut cluster: Cluster, from: u64, introduction: MemberIntroduction) {
-    cluster.start(1);
+    start_copy(&mut cluster);
     cluster.node(1).take_introduction(&peer(from).device_key, introduction);
     cluster.node(1).wait_for_introductions(Duration::ZERO);
     cluster.eventually("it leads alone", |cluster| cluster.node(1).leads());
