@@ -1,10 +1,11 @@
 //! What must hold among the HSMs during a run, and at its end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_vault::Replicator;
+use strongroom_vault::{Replicator, State};
 use tokio::time::sleep;
 
 use crate::network::{FIRST_CLIENT, MachineId};
@@ -20,7 +21,7 @@ const FINAL_MS: u64 = 60_000;
 /// Looks at all HSMs over and over: those that have applied the same entries have the same state, and
 /// applied time neither goes back nor runs away.
 pub(crate) async fn watch(world: Arc<World>) {
-    let mut digests: BTreeMap<u64, ([u8; 32], MachineId)> = BTreeMap::new();
+    let mut digests: BTreeMap<u64, (u64, MachineId)> = BTreeMap::new();
     let mut looked_at: BTreeMap<MachineId, (u64, u64, u64)> = BTreeMap::new();
     loop {
         sleep(Duration::from_millis(7)).await;
@@ -42,7 +43,7 @@ pub(crate) async fn watch(world: Arc<World>) {
             if time_ms > world.true_time_ms() + CLOCK_AHEAD_MS_MAX && !world.has_clock_jumps() {
                 world.history.problem(format!("time runs ahead on {}", hsm.machine));
             }
-            let digest = state.digest();
+            let digest = checksum(&state);
             drop(state);
             let (first, other) = *digests.entry(applied).or_insert((digest, hsm.machine));
             if first != digest && !world.has_lost_entries() {
@@ -51,6 +52,13 @@ pub(crate) async fn watch(world: Arc<World>) {
             }
         }
     }
+}
+
+/// A hash of all records. `State::digest` would spend a fifth of a run in SHA-256.
+fn checksum(state: &State) -> u64 {
+    let mut hasher = foldhash::quality::FixedState::default().build_hasher();
+    state.records().for_each(|record| record.hash(&mut hasher));
+    hasher.finish()
 }
 
 /// The checks after all faults have healed: every HSM has the same state, in memory and on disk, and clients find
