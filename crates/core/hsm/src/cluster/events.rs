@@ -96,34 +96,32 @@ impl NodeObserver for NodeEventHandler {
 /// Stops serving from a damaged store if the others have its data. If they need this HSM, it refuses only the damaged
 /// record.
 fn repair(hsm: &Arc<Hsm>, membership: Membership) {
-    if hsm.member().is_none() {
-        return;
-    }
-    if !rejoin::is_redundant(hsm) {
+    // A member with another number has a new store.
+    let member = hsm.started_member().filter(|it| it.membership.node() == membership.node());
+    let Some(member) = member else { return };
+    if !rejoin::is_redundant(hsm, &member) {
         tracing::error!(
             "cannot rebuild the damaged store now, because the cluster needs this HSM. Only the damaged record is unavailable"
         );
         std::thread::sleep(REDUNDANCY_CHECK_PAUSE);
         return;
     }
-    hand_over(hsm);
-    rejoin::begin(hsm, membership, "a record of its store is damaged");
+    hand_over(hsm, &member);
+    rejoin::begin(hsm, member, membership, "a record of its store is damaged");
 }
 
 fn ended(hsm: &Arc<Hsm>, why: ExitReason, membership: Membership) {
-    if why != ExitReason::Removed {
-        // A node can end while its HSM still starts. The start would then overwrite the state that is set here.
-        hsm.wait_for_member_start();
-        let is_replaced = hsm.member().is_some_and(|it| it.node.status().ended.is_none());
-        if is_replaced {
-            return;
-        }
+    // A removal destroys the secrets without waiting for a start.
+    let member = if why == ExitReason::Removed { None } else { hsm.started_member() };
+    let is_replaced = member.as_ref().is_some_and(|it| it.node.status().ended.is_none());
+    if is_replaced {
+        return;
     }
     match why {
         ExitReason::Removed => hsm.was_removed(),
         // A person has to decide, and the status says what about.
         ExitReason::Ahead { .. } | ExitReason::Copy => {
-            let Some(member) = hsm.member() else { return };
+            let Some(member) = member else { return };
             if let Some(service) = &member.service {
                 service.engine.drain();
             }
@@ -135,7 +133,8 @@ fn ended(hsm: &Arc<Hsm>, why: ExitReason, membership: Membership) {
             tracing::error!("this HSM stopped serving clients: {message}");
         }
         ExitReason::RolledBack => {
-            rejoin::begin(hsm, membership, "its disk was rolled back to an older state");
+            let Some(member) = member else { return };
+            rejoin::begin(hsm, member, membership, "its disk was rolled back to an older state");
         }
         ExitReason::Fenced { fence } => {
             if let Err(e) = recovery::fence::record_members(hsm, fence, &membership) {
@@ -144,7 +143,9 @@ fn ended(hsm: &Arc<Hsm>, why: ExitReason, membership: Membership) {
                 );
             }
             hsm.fenced_by.store(fence, Ordering::Release);
-            rejoin::begin(hsm, membership, "the cluster was recovered without its majority");
+            let Some(member) = member else { return };
+            let why = "the cluster was recovered without its majority";
+            rejoin::begin(hsm, member, membership, why);
         }
     }
 }

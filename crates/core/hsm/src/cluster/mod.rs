@@ -32,8 +32,7 @@ const UNEXPECTED_REPLY: &str =
 
 /// An HSM that stops or leaves sends its clients to the others, and if it leads, it lets another one lead first:
 /// changes go on without an election.
-pub(crate) fn hand_over(hsm: &Hsm) {
-    let Some(member) = hsm.member() else { return };
+pub(crate) fn hand_over(hsm: &Hsm, member: &Member) {
     let others = {
         let state = member.node.state().read();
         state.members().filter(|member| !member.witness).count() > 1

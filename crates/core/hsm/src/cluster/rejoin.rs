@@ -28,17 +28,31 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after no member has helped.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Waits for a new number from a member, then restarts with it. Also returns if it is refused.
-pub(crate) fn begin(hsm: &Arc<Hsm>, mut membership: Membership, why: &'static str) {
-    tracing::error!("this HSM is rejoining its cluster with an empty store: {why}");
-    let old = hsm.member();
+/// Stops `old` and rejoins, unless another rejoin or a recovery has already stopped it.
+pub(crate) fn begin(
+    hsm: &Arc<Hsm>,
+    old: Arc<Member>,
+    mut membership: Membership,
+    why: &'static str,
+) {
+    let Some(guard) = hsm.lock_if_current(&old) else {
+        return tracing::info!(
+            "not rejoining, because this HSM has already stopped or restarted: {why}"
+        );
+    };
     hsm.retire(why);
-    if let Some(old) = old {
-        membership.add_peers(&old.node.introduced());
-        old.node.stop();
-    }
+    drop(guard);
+    membership.add_peers(&old.node.introduced());
+    old.node.stop();
+    drop(old);
+    run(hsm, &membership, why);
+}
+
+/// Waits for a new number from a member, then restarts the retired HSM with it. Also returns if it is refused.
+pub(crate) fn run(hsm: &Arc<Hsm>, membership: &Membership, why: &str) {
+    tracing::error!("this HSM is rejoining its cluster with an empty store: {why}");
     loop {
-        match ask(hsm, &membership) {
+        match ask(hsm, membership) {
             Ok(reply) => {
                 let next = Membership::welcomed(
                     membership.cluster_id.clone(),
@@ -46,7 +60,7 @@ pub(crate) fn begin(hsm: &Arc<Hsm>, mut membership: Membership, why: &'static st
                     membership.witness,
                     &reply.members,
                 );
-                let begun = hsm.restart_member(None, next, |folder| {
+                let begun = hsm.restart_member(hsm.lock_membership(), None, next, |folder| {
                     let aside = Store::set_aside(folder)?;
                     tracing::warn!(?aside, "moved the old store aside");
                     Ok(())
@@ -71,8 +85,7 @@ pub(crate) fn begin(hsm: &Arc<Hsm>, mut membership: Membership, why: &'static st
 }
 
 /// Whether the others have the keys, and a majority without this HSM.
-pub(crate) fn is_redundant(hsm: &Hsm) -> bool {
-    let Some(member) = hsm.member() else { return false };
+pub(crate) fn is_redundant(hsm: &Hsm, member: &Member) -> bool {
     let status = member.node.status();
     let voters = status.members.iter().filter(|other| other.role != MemberRole::Learner);
     let (mut voting, mut in_touch, mut with_keys) = (0, 0, false);

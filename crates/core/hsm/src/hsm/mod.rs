@@ -12,7 +12,7 @@ mod replica;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Instant;
 
 use strongroom_cluster::{DeviceKeyHash, Node, NodeObserver, NodeOptions, Peer, SecretRotator};
@@ -99,6 +99,11 @@ pub(crate) enum MembershipState {
     Member(Arc<Member>),
     /// It has left for good, for this reason.
     Retired(&'static str),
+}
+
+/// Excludes other starts, recoveries and rejoins.
+pub(crate) struct MembershipGuard<'a> {
+    _folder: MutexGuard<'a, Option<DataDirectory>>,
 }
 
 /// An HSM as a member of a cluster.
@@ -304,11 +309,11 @@ impl Hsm {
     /// If the folder does not open: the HSM then takes no part.
     pub(crate) fn restart_member(
         self: &Arc<Self>,
+        _guard: MembershipGuard<'_>,
         fence: Option<u64>,
         membership: Membership,
         prepare: impl FnOnce(&DataDirectory) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let _one_at_a_time = lock(&self.folder);
         if let Some(old) = self.member() {
             self.retire("it is restarting as a cluster member");
             old.node.stop();
@@ -324,9 +329,21 @@ impl Hsm {
         Ok(())
     }
 
-    /// Waits until a start or restart that is in progress has set the membership state.
-    pub(crate) fn wait_for_member_start(&self) {
-        drop(lock(&self.folder));
+    /// Waits for a start or restart that is in progress, and excludes the next.
+    pub(crate) fn lock_membership(&self) -> MembershipGuard<'_> {
+        MembershipGuard { _folder: lock(&self.folder) }
+    }
+
+    /// The same, but `None` if `member` has been retired or replaced.
+    pub(crate) fn lock_if_current(&self, member: &Arc<Member>) -> Option<MembershipGuard<'_>> {
+        let guard = self.lock_membership();
+        self.member().is_some_and(|current| Arc::ptr_eq(&current, member)).then_some(guard)
+    }
+
+    /// Its member state after any start that is in progress. A node can report events before its HSM has set that state.
+    pub(crate) fn started_member(&self) -> Option<Arc<Member>> {
+        let _guard = self.lock_membership();
+        self.member()
     }
 
     /// Runs `change` on the unused data folder of a waiting HSM.

@@ -25,6 +25,12 @@ impl StopHandle {
     pub(crate) fn request(&self) {
         let _ = (&*self.0).write(&[1]);
     }
+
+    /// A handle whose requests nobody receives.
+    #[cfg(test)]
+    pub(crate) fn disconnected() -> Self {
+        Self(Arc::new(UnixStream::pair().unwrap().0))
+    }
 }
 
 impl AsFd for StopRequest {

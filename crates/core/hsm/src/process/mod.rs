@@ -14,6 +14,8 @@
 mod housekeeping;
 pub(crate) mod local;
 pub(crate) mod salvage;
+#[cfg(test)]
+mod tests;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -87,8 +89,11 @@ impl RunningHsm {
     fn serve(self) -> Result<(), Error> {
         let Self { listeners, stop_request, housekeeping, tamper_input, hsm, runtime } = self;
         let Listeners { mut polled, peers } = listeners;
-        let result =
-            accept_until_stopped(&mut polled, &hsm.clients, &stop_request, || hand_over(&hsm));
+        let result = accept_until_stopped(&mut polled, &hsm.clients, &stop_request, || {
+            if let Some(member) = hsm.member() {
+                hand_over(&hsm, &member);
+            }
+        });
         // In this order: no new connection; the last use records; then the store, whose lock lets
         // the next process in; other HSMs are answered until then.
         drop(tamper_input);
@@ -222,7 +227,7 @@ fn start_rejoin(hsm: &Arc<Hsm>, was: Membership, why: &'static str) -> Result<()
     let hsm = Arc::clone(hsm);
     std::thread::Builder::new()
         .name("rejoin".to_owned())
-        .spawn(move || rejoin::begin(&hsm, was, why))
+        .spawn(move || rejoin::run(&hsm, &was, why))
         .map_err(Error::io("cannot start a thread"))?;
     Ok(())
 }

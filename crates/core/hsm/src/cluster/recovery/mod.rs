@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use strongroom_cluster::{MemberRole, NodeStatus};
+use strongroom_cluster::{ExitReason, MemberRole, NodeStatus};
 use strongroom_vault::{Command, MajorityContact, Member as MemberRecord, NodeId, Replicator as _};
 use strongroom_wire::admin::{Recover, RecoveryStatement, RecoveryStatementReply};
 use strongroom_wire::limits::RECOVERY_STATEMENT_BYTES_MAX;
@@ -189,6 +189,10 @@ pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> R
     check_majority_lost(&member.node.status(), &survivors).map_err(|e| e.to_string())?;
     check_newest(&member, &statement).map_err(|e| e.to_string())?;
 
+    let is_fenced = || matches!(member.node.status().ended, Some(ExitReason::Fenced { .. }));
+    let guard = hsm.lock_if_current(&member).filter(|_| !is_fenced()).ok_or(
+        "this HSM has begun another recovery or is rejoining its cluster; check `strongroom status`",
+    )?;
     tracing::error!("recovering: {}", statement.explanation().join("; "));
     let before = member.membership.with_peers(&member.node.state().read());
     fence::record_members(hsm, statement.fence, &before).map_err(|e| e.to_string())?;
@@ -197,7 +201,7 @@ pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> R
     strongroom_seal::write_atomically(&path, &asked.statement).map_err(|e| e.to_string())?;
     let membership = member.membership.clone();
     drop(member);
-    hsm.restart_member(Some(statement.fence), membership, |_| Ok(())).map_err(|e| {
+    hsm.restart_member(guard, Some(statement.fence), membership, |_| Ok(())).map_err(|e| {
         // It can run as neither the old nor the new member.
         hsm.stop.request();
         format!("this HSM is stopping; start it again to finish the recovery: {e}")

@@ -171,7 +171,7 @@ pub(crate) fn prepare(hsm: &Hsm, member: &Member) -> Result<(), String> {
 
 /// Sends the clients to the others, and reports the last uses of keys, which would go with this HSM's log.
 fn stop_serving(hsm: &Hsm, member: &Member) {
-    hand_over(hsm);
+    hand_over(hsm, member);
     if let Some(service) = &member.service {
         service.engine.report_last_uses(true);
     }
