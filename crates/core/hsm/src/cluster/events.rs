@@ -113,7 +113,9 @@ fn repair(hsm: &Arc<Hsm>, membership: Membership) {
 fn ended(hsm: &Arc<Hsm>, why: ExitReason, membership: Membership) {
     // A removal destroys the secrets without waiting for a start.
     let member = if why == ExitReason::Removed { None } else { hsm.started_member() };
-    let is_replaced = member.as_ref().is_some_and(|it| it.node.status().ended.is_none());
+    let is_replaced = member.as_ref().is_some_and(|it| {
+        it.membership.node() != membership.node() || it.node.status().ended != Some(why)
+    });
     if is_replaced {
         return;
     }

@@ -189,8 +189,14 @@ pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> R
     check_majority_lost(&member.node.status(), &survivors).map_err(|e| e.to_string())?;
     check_newest(&member, &statement).map_err(|e| e.to_string())?;
 
-    let is_fenced = || matches!(member.node.status().ended, Some(ExitReason::Fenced { .. }));
-    let guard = hsm.lock_if_current(&member).filter(|_| !is_fenced()).ok_or(
+    // A rejoin is about to begin, and a recovery must not overtake it.
+    let must_rejoin = || {
+        matches!(
+            member.node.status().ended,
+            Some(ExitReason::Fenced { .. } | ExitReason::RolledBack)
+        )
+    };
+    let guard = hsm.lock_if_current(&member).filter(|_| !must_rejoin()).ok_or(
         "this HSM has begun another recovery or is rejoining its cluster; check `strongroom status`",
     )?;
     tracing::error!("recovering: {}", statement.explanation().join("; "));
