@@ -46,8 +46,8 @@ cargo xtask COMMAND
   release-check [--minutes N] [--since COMMIT] [--list] [--verbose] [NAME…]
                      all checks beyond the gate, the stalest first, with the results in docs/release-check.md.
                      As root it installs Debian packages: use a throw-away machine. --minutes ends the run
-                     after N minutes; NAME runs the items whose name contains it, stale or not; --since accepts
-                     results from that commit on; --list shows what is stale, failed or can't run here
+                     after N minutes; NAME runs that item, or else those whose name contains it, stale or not;
+                     --since accepts results from that commit on; --list shows what is stale, failed or can't run here
   dist [--image] [--lambda] [--windows]
                      build, then pack: a Debian package and a tar archive, in target/dist; --image adds a
                      container image, --lambda a layer for AWS Lambda, --windows the key storage provider

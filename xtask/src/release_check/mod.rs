@@ -139,8 +139,12 @@ fn lock() -> Result<File> {
     Ok(file)
 }
 
+/// An item's full name selects it alone. Any other word selects all items whose names contain it.
 fn select<'a>(items: &'a [Item], names: &[String]) -> Result<Vec<&'a Item>> {
-    let matches = |item: &Item, name: &String| item.name.contains(name.as_str());
+    let is_full_name = |name: &String| items.iter().any(|item| item.name == *name);
+    let matches = |item: &Item, name: &String| {
+        item.name == *name || (item.name.contains(name.as_str()) && !is_full_name(name))
+    };
     if let Some(name) = names.iter().find(|name| !items.iter().any(|item| matches(item, name))) {
         return Err(format!("no item has {name} in its name: `--list --verbose` shows them all"));
     }
@@ -230,4 +234,20 @@ fn machine() -> String {
     let model =
         model.and_then(|line| line.split_once(':')).map_or(std::env::consts::ARCH, |it| it.1);
     format!("{}, {} cores", model.trim(), cores())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_name_selects_one_item() {
+        let items = items::all().unwrap();
+        let names = |word: &str| -> Vec<&str> {
+            let selected = select(&items, &[word.to_owned()]).unwrap();
+            selected.into_iter().map(|item| item.name.as_str()).collect()
+        };
+        assert_eq!(names("appliance-image"), ["appliance-image"]);
+        assert_eq!(names("appliance-im"), ["appliance-image", "fuzz::appliance-image"]);
+    }
 }
