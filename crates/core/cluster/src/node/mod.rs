@@ -431,6 +431,15 @@ impl Node {
             && !self.replays_the_past()
     }
 
+    /// Whether it has passed its startup check and is in touch with the majority. Otherwise it may have committed
+    /// entries that the others lack.
+    #[must_use]
+    pub fn follows_majority(&self) -> bool {
+        self.shared.cleared.load(Ordering::Acquire)
+            && self.shared.cut_off_ms.load(Ordering::Acquire) == 0
+            && self.shared.ended.get().is_none()
+    }
+
     /// Whether its state is from before it became a member.
     #[must_use]
     pub fn replays_the_past(&self) -> bool {

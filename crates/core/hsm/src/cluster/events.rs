@@ -101,12 +101,16 @@ fn repair(hsm: &Arc<Hsm>, membership: Membership) {
     let Some(member) = member else { return };
     if !rejoin::is_redundant(hsm, &member) {
         tracing::error!(
-            "cannot rebuild the damaged store now, because the cluster needs this HSM. Only the damaged record is unavailable"
+            "cannot rebuild the damaged store now, because the other HSMs need this one or may lack its changes. The damaged record is unavailable"
         );
         std::thread::sleep(REDUNDANCY_CHECK_PAUSE);
         return;
     }
     hand_over(hsm, &member);
+    // `ended` decides what happens to the store of a node that has ended meanwhile.
+    if member.node.status().ended.is_some() {
+        return;
+    }
     rejoin::begin(hsm, member, membership, "a record of its store is damaged");
 }
 

@@ -94,12 +94,18 @@ pub(crate) fn is_redundant(hsm: &Hsm, member: &Member) -> bool {
         if voter.node == status.node {
             continue;
         }
-        if survey(hsm, &status, voter).is_some_and(|survey| survey.cut_off_ms == 0) {
+        let Some(reply) = survey(hsm, &status, voter) else { continue };
+        // Only a leader's entries show whether its log conflicts with this one. Its keepalives don't.
+        if reply.last.is_some_and(|last| last.term > status.last_term) {
+            return false;
+        }
+        if reply.cut_off_ms == 0 {
             in_touch += 1;
             with_keys |= !voter.peer.witness;
         }
     }
-    with_keys && in_touch * 2 > voting
+    // The others may have gone on from older disks, and the node may find that out during the surveys.
+    with_keys && in_touch * 2 > voting && member.node.follows_majority()
 }
 
 /// Asks a member at its listed address for its status. One that waits to rejoin does not answer.

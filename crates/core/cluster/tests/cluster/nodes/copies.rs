@@ -95,6 +95,24 @@ fn two_current_disks_lead_without_the_third() {
 }
 
 #[test]
+fn node_that_is_ahead_never_follows_the_majority() {
+    let (mut cluster, owner) = forgotten_by_two();
+    cluster.remembered.clear();
+    cluster.start(2);
+    cluster.start(3);
+    cluster.create(3, owner, "another");
+    cluster.eventually("node 3 follows the majority", |cluster| cluster.node(3).follows_majority());
+    cluster.start(1);
+    cluster.eventually("node 1 ends as ahead", |cluster| {
+        let is_ahead = matches!(cluster.ended(1), Some(ExitReason::Ahead { .. }));
+        assert!(!cluster.node(1).follows_majority());
+        is_ahead
+    });
+    cluster.stop(2);
+    cluster.eventually("node 3 is cut off", |cluster| !cluster.node(3).follows_majority());
+}
+
+#[test]
 fn a_node_with_changes_that_the_cluster_lacks_keeps_them_and_says_so() {
     let (mut cluster, owner) = forgotten_by_two();
     // The note was put back too.
