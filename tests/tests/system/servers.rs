@@ -244,6 +244,11 @@ fn snapshot_from_before_the_cluster_grew_is_noticed() {
 }
 
 #[test]
+fn voter_with_an_empty_log_does_not_keep_its_number() {
+    run("empty_voter");
+}
+
+#[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn cluster_that_0_3_0_restored_counts_as_another_branch() {
     let Some(old) = released_program("0.3.0") else { return };

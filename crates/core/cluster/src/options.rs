@@ -131,7 +131,8 @@ pub struct NodeOptions {
     pub remembered: Option<DiskPosition>,
     /// The IP address and port on which it listens to its peers; empty if it has none.
     pub address: String,
-    /// The members when it was let in. They count until its own log has come that far.
+    /// The members when it was let in. They count until its own log has come that far. Without them, a node with
+    /// an empty log has nobody to ask, and skips its startup check.
     pub welcomed_by: Vec<(NodeId, Peer)>,
     /// Whether a cluster's only member takes no part before [`crate::Node::wait_for_introductions`] is called. Set it
     /// where `remembered` may have been put back with the disk.

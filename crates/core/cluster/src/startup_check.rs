@@ -11,6 +11,7 @@
 //! | the note outside its disk says more | the same, but only once the others have a majority without it |
 //! | it is the sole voter, and a member introduces itself with later entries | the same as with a note; once it takes part, it ends as [`ExitReason::Ahead`] |
 //! | none of these, by a majority and the leader | takes part |
+//! | none of these, by the leader, and its log is empty | takes part |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -202,6 +203,11 @@ impl StartupCheck {
         if has_rejoined || replies.values().any(|reply| own.is_behind(reply)) {
             return Err(ExitReason::RolledBack);
         }
+        if own.last.is_none() {
+            // It is new, or a snapshot from the time of its join. A new member is of no use without a leader, and a
+            // snapshot must not help to elect one.
+            return Ok(replies.iter().any(|(peer, reply)| leads_majority(*peer, reply)));
+        }
         let answered: BTreeSet<u64> = replies.keys().copied().chain([self.shared.node]).collect();
         // The leader above all knows what this node has acknowledged.
         let mut leaders = replies.values().map(|reply| reply.leader).filter(|leader| *leader != 0);
@@ -357,6 +363,10 @@ fn has_newer_members(metrics: &Metrics, reply: &StartupProbeReply) -> bool {
     reply.membership.is_some_and(|theirs| own.is_none_or(|own| newer(&theirs, &own)))
 }
 
+fn leads_majority(peer: u64, reply: &StartupProbeReply) -> bool {
+    reply.leader == peer && !reply.cut_off
+}
+
 /// Whether `peer` leads a newer membership, most of which has answered. Most voters in this node's log may have left
 /// while it was down.
 fn leads_newer_members(
@@ -366,8 +376,7 @@ fn leads_newer_members(
     answered: &BTreeSet<u64>,
 ) -> bool {
     let count = reply.members.iter().filter(|member| answered.contains(&member.node)).count();
-    reply.leader == peer
-        && !reply.cut_off
+    leads_majority(peer, reply)
         && has_newer_members(metrics, reply)
         && count * 2 > reply.members.len()
 }

@@ -110,7 +110,7 @@ impl Node {
         let members = applied.members.as_deref().map(payload::decode_stored);
         let members = members.transpose()?.unwrap_or_default();
         let applied = applied.position.as_ref().map(payload::log_id);
-        let newcomer = disk.log_state().last.is_none();
+        let knows_no_peers = disk.log_state().last.is_none() && options.welcomed_by.is_empty();
         let awaits_introductions = options.awaits_introductions && state.members().count() == 1;
         let (boot, reader) = (disk.boot(), disk.reader());
         let proposals = Arc::new(ProposalQueue::default());
@@ -153,7 +153,7 @@ impl Node {
             awaits_introductions: awaits_introductions.into(),
             address: options.address,
             leader_committed: 0.into(),
-            cleared: (newcomer && older_than.is_none()).into(),
+            cleared: (knows_no_peers && older_than.is_none()).into(),
             ended: OnceLock::new(),
             strangers: false.into(),
             yielding: false.into(),

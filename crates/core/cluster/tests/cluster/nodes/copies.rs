@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use strongroom_cluster::ExitReason;
+use strongroom_cluster::{ExitReason, NodeOptions};
 use strongroom_vault::{NodeId, ReplicationError, Replicator};
 
 use super::support::{Cluster, peer};
@@ -76,6 +76,25 @@ fn an_old_disk_votes_for_nobody_though_all_who_saw_more_are_down() {
     assert_eq!(cluster.leader(), 1);
     cluster.create(3, owner, "and on");
     assert_eq!(cluster.node(3).state().read().object_count(), 5);
+}
+
+#[test]
+fn empty_log_elects_nobody() {
+    let (mut cluster, _) = forgotten_by_two();
+    cluster.remembered.clear();
+    cluster.start(3);
+    cluster.prepare(2);
+    cluster.options = || NodeOptions {
+        welcomed_by: (1..=3).map(|number| (NodeId(number), peer(number))).collect(),
+        manage_membership: false,
+        ..NodeOptions::default()
+    };
+    cluster.start(2);
+    assert!(!cluster.node(3).ready(ELECTIONS), "3 lacks acknowledged changes");
+    cluster.start(1);
+    cluster.eventually("no key is lost", |cluster| {
+        cluster.running().all(|(_, node)| node.state().read().object_count() == 4)
+    });
 }
 
 #[test]
