@@ -130,6 +130,7 @@ impl PeerHandler {
             | PeerOperation::Stand(_)
                 if !self.shared.cleared.load(Ordering::Acquire) =>
             {
+                self.shared.refused_leader.store(true, Ordering::Release);
                 Ok(refused("this node has not finished its startup check; retry shortly"))
             }
             PeerOperation::Append(append) => self.append(from, append).await,

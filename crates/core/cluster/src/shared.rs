@@ -93,6 +93,8 @@ pub(crate) struct NodeShared {
     pub(crate) leader_committed: AtomicU64,
     /// It was compared with its peers, and may vote.
     pub(crate) cleared: AtomicBool,
+    /// Whether it has refused a leader's request since the startup check last asked the peers.
+    pub(crate) refused_leader: AtomicBool,
     /// Set once it must give up its membership.
     pub(crate) ended: OnceLock<ExitReason>,
     /// It learned the current members from outside, and its log may know none of them.

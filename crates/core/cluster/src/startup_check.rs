@@ -11,7 +11,7 @@
 //! | the note outside its disk says more | the same, but only once the others have a majority without it |
 //! | it is the sole voter, and a member introduces itself with later entries | the same as with a note; once it takes part, it ends as [`ExitReason::Ahead`] |
 //! | none of these, by a majority and the leader | takes part |
-//! | none of these, by the leader, and its log is empty | takes part |
+//! | none of these, by the leader, and its log is empty | takes part; also if a leader keeps calling but can't be reached |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -41,6 +41,8 @@ const NEWS: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Peers may take this node's previous process for a running one, but not for this long.
 const ELSEWHERE_MAX: Duration = Duration::from_secs(3);
+/// A node with an empty log tries this long to reach a leader that calls it.
+const UNREACHABLE_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Compares a disk with the note of how far it had come. Returns the note if the disk is older and must not vote.
 ///
@@ -79,6 +81,8 @@ pub(crate) struct StartupCheck {
     listed_elsewhere: Option<Peer>,
     /// When peers first said that this node takes part from there.
     elsewhere_since: Option<Instant>,
+    /// When a leader first called this node and then did not answer it.
+    leader_unreachable_since: Option<Instant>,
 }
 
 impl StartupCheck {
@@ -91,6 +95,7 @@ impl StartupCheck {
             next_question: Instant::now(),
             listed_elsewhere: None,
             elsewhere_since: None,
+            leader_unreachable_since: None,
         }
     }
 
@@ -184,6 +189,7 @@ impl StartupCheck {
                 return Ok(true);
             }
         }
+        let leader_called = self.shared.refused_leader.swap(false, Ordering::AcqRel);
         let replies = self.ask_peers(metrics).await;
         self.look_for_original(metrics).await?;
         if replies.values().any(|reply| reply.runs_elsewhere) {
@@ -204,9 +210,7 @@ impl StartupCheck {
             return Err(ExitReason::RolledBack);
         }
         if own.last.is_none() {
-            // It is new, or a snapshot from the time of its join. A new member is of no use without a leader, and a
-            // snapshot must not help to elect one.
-            return Ok(replies.iter().any(|(peer, reply)| leads_majority(*peer, reply)));
+            return Ok(self.may_start_empty(&replies, leader_called));
         }
         let answered: BTreeSet<u64> = replies.keys().copied().chain([self.shared.node]).collect();
         // The leader above all knows what this node has acknowledged.
@@ -217,6 +221,24 @@ impl StartupCheck {
                 .iter()
                 .any(|(peer, reply)| leads_newer_members(metrics, *peer, reply, &answered));
         Ok(enough && leaders.all(|leader| answered.contains(&leader)))
+    }
+
+    /// A node with an empty log is new, or a snapshot from the time of its join. It waits for a leader: a new member is
+    /// of no use without one, and a snapshot must not help to elect one.
+    fn may_start_empty(
+        &mut self,
+        replies: &BTreeMap<u64, StartupProbeReply>,
+        leader_called: bool,
+    ) -> bool {
+        if replies.iter().any(|(peer, reply)| leads_majority(*peer, reply)) {
+            return true;
+        }
+        if !leader_called || replies.iter().any(|(peer, reply)| reply.leader == *peer) {
+            return false;
+        }
+        // The leader may have moved since the welcome, and only its log has the new address.
+        let since = self.leader_unreachable_since.get_or_insert_with(Instant::now);
+        since.elapsed() > UNREACHABLE_LEADER_TIMEOUT
     }
 
     async fn ask_peers(&self, metrics: &Metrics) -> BTreeMap<u64, StartupProbeReply> {

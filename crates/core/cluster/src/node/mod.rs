@@ -154,6 +154,7 @@ impl Node {
             address: options.address,
             leader_committed: 0.into(),
             cleared: (knows_no_peers && older_than.is_none()).into(),
+            refused_leader: false.into(),
             ended: OnceLock::new(),
             strangers: false.into(),
             yielding: false.into(),

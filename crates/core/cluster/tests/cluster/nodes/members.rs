@@ -57,6 +57,16 @@ fn whoever_is_a_member_by_the_state_gets_the_log_and_perhaps_a_vote() {
 }
 
 #[test]
+fn newcomer_joins_without_the_leaders_address() {
+    let (mut cluster, _) = of(1);
+    cluster.add_member(1, 2);
+    cluster.prepare(2);
+    cluster.options = || NodeOptions { welcomed_by: vec![(NodeId(9), peer(9))], ..managed() };
+    cluster.start(2);
+    cluster.eventually("both vote", |cluster| voters(cluster).len() == 2);
+}
+
+#[test]
 fn a_lost_voter_is_replaced_by_a_learner() {
     let (mut cluster, _) = of(4);
     cluster.eventually("three vote", |cluster| voters(cluster).len() == 3);
