@@ -120,7 +120,7 @@ impl ElectionDriver {
                 self.quiet_since = Instant::now();
             }
             if voters(&metrics).contains(&self.shared.node)
-                && self.shared.cleared.load(Ordering::Acquire)
+                && self.shared.may_vote_for(self.log.last())
                 && self.is_time(&metrics)
             {
                 self.stand(&metrics).await;
@@ -272,10 +272,10 @@ pub(crate) fn would_grant(
         timing.election_min.saturating_sub(timing.heartbeat) + pause_allowance(shared);
     let hears = shared.contacts.leader_silence().is_some_and(|silence| silence < silence_max);
     let is_electing = shared.in_slow_election.load(Ordering::Acquire);
-    if leads || hears || is_electing || !shared.cleared.load(Ordering::Acquire) {
+    let theirs = question.last.as_ref().map(from_wire_log_id);
+    if leads || hears || is_electing || !shared.may_vote_for(theirs) {
         return false;
     }
-    let theirs = question.last.as_ref().map(from_wire_log_id);
     // A witness may lead only to bring an HSM up to date.
     if is_witness(metrics, from) { theirs > last } else { theirs >= last }
 }

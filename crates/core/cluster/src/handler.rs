@@ -27,7 +27,7 @@ use crate::raft::{Metrics, Raft, TypeConfig};
 use crate::shared::NodeShared;
 use crate::snapshot::{SnapshotData, SnapshotReceiver};
 use crate::storage::DiskJob;
-use crate::{DeviceKeyHash, Error, Peer, elections, keepalive, proposer};
+use crate::{DeviceKeyHash, Error, Peer, elections, keepalive, lock, proposer};
 
 /// Answers peers.
 pub(crate) struct PeerHandler {
@@ -130,7 +130,7 @@ impl PeerHandler {
             | PeerOperation::Stand(_)
                 if !self.shared.cleared.load(Ordering::Acquire) =>
             {
-                self.shared.refused_leader.store(true, Ordering::Release);
+                lock(&self.shared.refused_leaders).insert(from);
                 Ok(refused("this node has not finished its startup check; retry shortly"))
             }
             PeerOperation::Append(append) => self.append(from, append).await,
@@ -202,7 +202,7 @@ impl PeerHandler {
             return Err(Error::Peer("the sender requested a vote for a different node"));
         }
         self.shared.contacts.voted(from, to_wire_vote(&request.vote));
-        if !self.shared.cleared.load(Ordering::Acquire) {
+        if !self.shared.may_vote_for(request.last_log_id) {
             let own = self.raft.metrics().borrow().vote;
             let last = self.log.last().as_ref().map(to_wire_log_id);
             let reply = VoteReply { vote: Some(to_wire_vote(&own)), granted: false, last };

@@ -93,8 +93,11 @@ pub(crate) struct NodeShared {
     pub(crate) leader_committed: AtomicU64,
     /// It was compared with its peers, and may vote.
     pub(crate) cleared: AtomicBool,
-    /// Whether it has refused a leader's request since the startup check last asked the peers.
-    pub(crate) refused_leader: AtomicBool,
+    /// The leaders whose requests it has refused since the startup check last asked the peers.
+    pub(crate) refused_leaders: Mutex<BTreeSet<u64>>,
+    /// If it started with an empty log: the fence and the end of the leader's log then. It may once have acknowledged
+    /// that much.
+    pub(crate) candidate_log_min: OnceLock<(u64, Option<LogId>)>,
     /// Set once it must give up its membership.
     pub(crate) ended: OnceLock<ExitReason>,
     /// It learned the current members from outside, and its log may know none of them.
@@ -174,6 +177,14 @@ impl NodeShared {
     pub(crate) fn introduce(&self, members: BTreeMap<u64, Peer>) {
         self.contacts.introduce(members);
         self.strangers.store(true, Ordering::Release);
+    }
+
+    /// Whether the startup check allows a vote for a candidate whose log ends at `last`.
+    pub(crate) fn may_vote_for(&self, last: Option<LogId>) -> bool {
+        // A recovery may have given up the entries of an earlier fence.
+        let min = self.candidate_log_min.get().filter(|(fence, _)| *fence == self.fence.get());
+        // A new member loses no vote by this: whoever counts it as a voter has its promotion, which is a later entry.
+        self.cleared.load(Ordering::Acquire) && min.is_none_or(|(_, end)| last >= *end)
     }
 
     /// Why this node neither speaks nor listens to the others now.

@@ -11,7 +11,8 @@
 //! | the note outside its disk says more | the same, but only once the others have a majority without it |
 //! | it is the sole voter, and a member introduces itself with later entries | the same as with a note; once it takes part, it ends as [`ExitReason::Ahead`] |
 //! | none of these, by a majority and the leader | takes part |
-//! | none of these, by the leader, and its log is empty | takes part; also if a leader keeps calling but can't be reached |
+//! | none of these, by the leader, and its log is empty | takes part, but votes only for logs that reach the leader's |
+//! | its log is empty, and a leader that it can't reach calls again after a timeout | takes part |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,7 +34,7 @@ use crate::options::ExitReason;
 use crate::raft::{LogId, Metrics, Vote};
 use crate::shared::{NodeShared, is_quorum, is_sole_voter, known_voters};
 use crate::storage::DurablePositions;
-use crate::{Error, Peer, payload};
+use crate::{Error, Peer, lock, payload};
 
 /// A node that hears nobody asks its peers for news this often. A copy tells its original this often that it runs.
 const NEWS: Duration = Duration::from_secs(2);
@@ -81,13 +82,16 @@ pub(crate) struct StartupCheck {
     listed_elsewhere: Option<Peer>,
     /// When peers first said that this node takes part from there.
     elsewhere_since: Option<Instant>,
-    /// When a leader first called this node and then did not answer it.
-    leader_unreachable_since: Option<Instant>,
+    /// This node in its welcome. Newer lists replace that one, and may lack its number.
+    welcomed_as: Option<Peer>,
+    /// The first call of each leader that has not answered this node since.
+    unreachable_since: BTreeMap<u64, Instant>,
 }
 
 impl StartupCheck {
     pub(crate) fn new(shared: Arc<NodeShared>, log: RaftLog) -> Self {
         Self {
+            welcomed_as: shared.contacts.introduced().remove(&shared.node),
             shared,
             first_new_entry: log.last().map_or(0, |id| id.index + 1),
             log,
@@ -95,7 +99,7 @@ impl StartupCheck {
             next_question: Instant::now(),
             listed_elsewhere: None,
             elsewhere_since: None,
-            leader_unreachable_since: None,
+            unreachable_since: BTreeMap::new(),
         }
     }
 
@@ -189,7 +193,7 @@ impl StartupCheck {
                 return Ok(true);
             }
         }
-        let leader_called = self.shared.refused_leader.swap(false, Ordering::AcqRel);
+        let callers = std::mem::take(&mut *lock(&self.shared.refused_leaders));
         let replies = self.ask_peers(metrics).await;
         self.look_for_original(metrics).await?;
         if replies.values().any(|reply| reply.runs_elsewhere) {
@@ -210,7 +214,7 @@ impl StartupCheck {
             return Err(ExitReason::RolledBack);
         }
         if own.last.is_none() {
-            return Ok(self.may_start_empty(&replies, leader_called));
+            return Ok(self.may_start_empty(&replies, &callers));
         }
         let answered: BTreeSet<u64> = replies.keys().copied().chain([self.shared.node]).collect();
         // The leader above all knows what this node has acknowledged.
@@ -224,21 +228,23 @@ impl StartupCheck {
     }
 
     /// A node with an empty log is new, or a snapshot from the time of its join. It waits for a leader: a new member is
-    /// of no use without one, and a snapshot must not help to elect one.
+    /// of no use without one, and a snapshot must not help to elect one. `callers` have called it as leaders.
     fn may_start_empty(
         &mut self,
         replies: &BTreeMap<u64, StartupProbeReply>,
-        leader_called: bool,
+        callers: &BTreeSet<u64>,
     ) -> bool {
-        if replies.iter().any(|(peer, reply)| leads_majority(*peer, reply)) {
+        let leaders = replies.iter().filter(|(peer, reply)| leads_majority(**peer, reply));
+        if let Some(end) = leaders.map(|(_, it)| it.leads_to.as_ref().map(from_wire_log_id)).max() {
+            self.shared.candidate_log_min.get_or_init(|| (self.shared.fence.get(), end));
             return true;
         }
-        if !leader_called || replies.iter().any(|(peer, reply)| reply.leader == *peer) {
-            return false;
-        }
         // The leader may have moved since the welcome, and only its log has the new address.
-        let since = self.leader_unreachable_since.get_or_insert_with(Instant::now);
-        since.elapsed() > UNREACHABLE_LEADER_TIMEOUT
+        self.unreachable_since.retain(|caller, _| !replies.contains_key(caller));
+        callers.iter().filter(|caller| !replies.contains_key(caller)).any(|caller| {
+            let since = self.unreachable_since.entry(*caller).or_insert_with(Instant::now);
+            since.elapsed() > UNREACHABLE_LEADER_TIMEOUT
+        })
     }
 
     async fn ask_peers(&self, metrics: &Metrics) -> BTreeMap<u64, StartupProbeReply> {
@@ -282,8 +288,8 @@ impl StartupCheck {
     /// This HSM's number and address in the newest list of members.
     fn listed(&self, metrics: &Metrics) -> Option<(u64, Peer)> {
         let (node, newest) = (self.shared.node, self.shared.contacts.introduced());
-        let own =
-            metrics.membership_config.membership().get_node(&node).or(newest.get(&node))?.clone();
+        let logged = metrics.membership_config.membership().get_node(&node);
+        let own = logged.or(newest.get(&node)).or(self.welcomed_as.as_ref())?.clone();
         let same = newest.into_iter().rfind(|(_, peer)| peer.device_key == own.device_key);
         Some(same.unwrap_or((node, own)))
     }

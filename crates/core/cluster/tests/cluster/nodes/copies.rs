@@ -1,8 +1,9 @@
 //! Disks restored from a copy. The cluster never relies on one, whichever other nodes are up.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use strongroom_cluster::{ExitReason, NodeOptions};
+use strongroom_cluster::ExitReason;
 use strongroom_vault::{NodeId, ReplicationError, Replicator};
 
 use super::support::{Cluster, peer};
@@ -81,20 +82,46 @@ fn an_old_disk_votes_for_nobody_though_all_who_saw_more_are_down() {
 #[test]
 fn empty_log_elects_nobody() {
     let (mut cluster, _) = forgotten_by_two();
-    cluster.remembered.clear();
     cluster.start(3);
-    cluster.prepare(2);
-    cluster.options = || NodeOptions {
-        welcomed_by: (1..=3).map(|number| (NodeId(number), peer(number))).collect(),
-        manage_membership: false,
-        ..NodeOptions::default()
-    };
-    cluster.start(2);
+    cluster.start_empty::<3>(2);
     assert!(!cluster.node(3).ready(ELECTIONS), "3 lacks acknowledged changes");
     cluster.start(1);
     cluster.eventually("no key is lost", |cluster| {
         cluster.running().all(|(_, node)| node.state().read().object_count() == 4)
     });
+}
+
+#[test]
+fn empty_log_elects_no_shorter_log_than_its_leaders() {
+    let (mut cluster, _) = forgotten_by_two();
+    // 1 leads, and has forgotten what 2 acknowledged. Its entries reach nobody.
+    cluster.net.loses_entries.store(3, Ordering::Relaxed);
+    *cluster.net.wrong_address.lock().unwrap() = Some((1, 2));
+    cluster.start(1);
+    cluster.start(3);
+    cluster.eventually("3 follows", |cluster| cluster.node(3).follows_majority());
+    cluster.start_empty::<3>(2);
+    std::thread::sleep(ELECTIONS);
+    cluster.stop(1);
+    assert!(!cluster.node(2).ready(ELECTIONS), "3 lacks acknowledged changes");
+    assert_ne!(cluster.node(3).status().leader, Some(NodeId(3)));
+
+    cluster.net.loses_entries.store(0, Ordering::Relaxed);
+    *cluster.net.wrong_address.lock().unwrap() = None;
+    cluster.start(1);
+    cluster.eventually("no key is lost", |cluster| {
+        cluster.running().all(|(_, node)| node.state().read().object_count() == 4)
+    });
+}
+
+#[test]
+fn empty_log_notices_that_its_hsm_has_rejoined() {
+    let mut cluster = Cluster::of(2);
+    let leader = cluster.node(cluster.leader());
+    cluster.runtime.block_on(leader.add_learner(NodeId(4), peer(3))).unwrap();
+    cluster.same_everywhere();
+    cluster.start_empty::<3>(3);
+    cluster.eventually("it ends", |cluster| cluster.ended(3) == Some(ExitReason::RolledBack));
 }
 
 #[test]

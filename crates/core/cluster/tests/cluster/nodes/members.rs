@@ -67,6 +67,25 @@ fn newcomer_joins_without_the_leaders_address() {
 }
 
 #[test]
+fn former_leader_does_not_block_a_join() {
+    let mut cluster = Cluster::of(3);
+    cluster.lead(1);
+    cluster.runtime.block_on(cluster.node(1).add_learner(NodeId(4), peer(4))).unwrap();
+    for other in [2, 3] {
+        cluster.net.cut(1, other);
+        cluster.net.cut(other, 1);
+    }
+    cluster.eventually("1 is cut off", |cluster| !cluster.node(1).follows_majority());
+    cluster.eventually("another leads", |cluster| {
+        let leader = (2..=3).find(|number| cluster.node(*number).leads());
+        *cluster.net.wrong_address.lock().unwrap() = leader.map(|leader| (4, leader));
+        leader.is_some()
+    });
+    cluster.start_empty::<4>(4);
+    cluster.eventually("it gets entries", |cluster| cluster.node(4).status().applied > 0);
+}
+
+#[test]
 fn a_lost_voter_is_replaced_by_a_learner() {
     let (mut cluster, _) = of(4);
     cluster.eventually("three vote", |cluster| voters(cluster).len() == 3);

@@ -32,6 +32,8 @@ const POLL: Duration = Duration::from_millis(5);
 pub(crate) struct Net {
     nodes: Mutex<BTreeMap<u64, Weak<Node>>>,
     cut: Mutex<BTreeSet<(u64, u64)>>,
+    /// Calls on this link fail, as with an outdated address. Calls in the other direction are answered.
+    pub(crate) wrong_address: Mutex<Option<(u64, u64)>>,
     /// Heartbeats on this link block their sender's task, so that they can't time out.
     pub(crate) blocked: Mutex<Option<(u64, u64)>>,
     pub(crate) blocked_heartbeats: AtomicU64,
@@ -99,7 +101,7 @@ impl Transport for Link {
         }
         Box::pin(async move {
             let silence = std::future::pending();
-            if net.is_cut(from, to) {
+            if net.is_cut(from, to) || *net.wrong_address.lock().unwrap() == Some((from, to)) {
                 return silence.await;
             }
             let node = net.node(to).ok_or(TransportError::Unreachable("it is down".into()))?;
@@ -294,6 +296,18 @@ impl Cluster {
         let node = node.unwrap();
         self.net.nodes.lock().unwrap().insert(number, Arc::downgrade(&node));
         hsm.node = Some(node);
+    }
+
+    /// Starts a node with an empty log, and a welcome that lists the nodes 1 to `COUNT`.
+    pub(crate) fn start_empty<const COUNT: u64>(&mut self, number: u64) {
+        self.prepare(number);
+        self.remembered.remove(&number);
+        self.options = || NodeOptions {
+            welcomed_by: (1..=COUNT).map(|number| (NodeId(number), peer(number))).collect(),
+            manage_membership: false,
+            ..NodeOptions::default()
+        };
+        self.start(number);
     }
 
     /// Why a node must give up its membership.
