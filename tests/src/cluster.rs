@@ -118,7 +118,12 @@ impl Region {
         self.scratch.write("patient.json", config.to_string())
     }
 
-    fn config(&self) -> Value {
+    /// The region's configuration for clients.
+    ///
+    /// # Panics
+    /// If the region has none.
+    #[must_use]
+    pub fn config(&self) -> Value {
         let given = std::fs::read(self.variable("STRONGROOM_CONFIG")).expect("client.json");
         serde_json::from_slice(&given).expect("an object")
     }

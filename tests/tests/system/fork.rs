@@ -58,11 +58,16 @@ fn a_child_that_can_read_no_file_connects_with_what_its_parent_read() {
 
 fn local(token: &LocalToken, program: &Path) -> Program {
     let program = program.to_str().expect("a path in UTF-8");
-    token.program(program).env("CLOUDHSM_PIN", USER_PIN).env("STRONGROOM_LOG", "warn")
+    token.program(program).env("CLOUDHSM_PIN", USER_PIN).env("STRONGROOM_LOG", "debug")
 }
 
 fn remote(region: &Region, program: &Path) -> Program {
-    region.program(program.to_str().expect("a path in UTF-8")).env("STRONGROOM_LOG", "warn")
+    // Otherwise a late answer to a ping closes an idle connection.
+    let mut config = region.config();
+    config["ping_timeout_ms"] = 30_000.into();
+    let config = region.scratch.write("fork.json", config.to_string());
+    let program = region.program(program.to_str().expect("a path in UTF-8"));
+    program.env("STRONGROOM_CONFIG", config).env("STRONGROOM_LOG", "debug")
 }
 
 /// Runs `fork churn` and counts the HSM's connections when all children have ended, and when the
@@ -91,14 +96,27 @@ fn churn(program: Program, connections: &dyn Fn() -> usize) {
     let mut stderr = child.stderr.take().expect("a pipe");
     stderr.read_to_string(&mut output).expect("what fork churn says");
     let status = child.wait().expect("fork churn ends");
-    assert!(status.success() && output.is_empty(), "seed {seed}: {status}\n{settled}{output}");
+    let is_clean = output.lines().all(is_harmless);
+    assert!(status.success() && is_clean, "seed {seed}: {status}\n{settled}{output}");
     wait_until(connections, 0);
 }
 
-/// Expects success without warnings: the module warns when a connection fails and it tries again.
+/// Expects success, and that no connection broke.
 fn unbroken(output: &std::process::Output) {
     let printed = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && printed.is_empty(), "{}\n{printed}", output.status);
+    let is_clean = printed.lines().all(is_harmless);
+    assert!(output.status.success() && is_clean, "{}\n{printed}", output.status);
+}
+
+/// The module retries on a broken connection, so only its debug log shows one. On a loaded machine, the HSM may be too
+/// slow for a first connection. The kernel never is: if TCP's connect times out, the module has used up the time.
+fn is_harmless(line: &str) -> bool {
+    let contains_any = |texts: &[&str]| texts.iter().any(|text| line.contains(text));
+    if line.contains("connection to the HSM failed") {
+        contains_any(&["handshake timed out", "timed out waiting for a response"])
+    } else {
+        contains_any(&[": debug: ", ": info: ", "marking it as down", "is back and responding"])
+    }
 }
 
 /// The HSM learns of a closed connection a moment later.

@@ -11,18 +11,14 @@ use std::{
     io::{self, ErrorKind},
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard},
-    thread,
+    sync::Arc,
 };
 
+use arc_swap::ArcSwapOption;
 use zeroize::Zeroizing;
 
 use super::ServerAddress;
-use crate::lock::try_lock;
 use crate::system::ProcessIdentity;
-
-/// How often a thread tries the lock. A child never gets it if its parent held it at the fork.
-const LOCK_ATTEMPTS_MAX: usize = 1_000;
 
 /// The files' contents; `None` for a missing file.
 pub(crate) static FILES: FileCache<PathBuf, Option<Zeroizing<Vec<u8>>>> = FileCache::new();
@@ -30,34 +26,29 @@ pub(crate) static FILES: FileCache<PathBuf, Option<Zeroizing<Vec<u8>>>> = FileCa
 pub(crate) static ADDRESSES: FileCache<String, Vec<SocketAddr>> = FileCache::new();
 
 /// Cached values, each with the process's root folder and user at the time.
-pub(crate) struct FileCache<K, V>(Mutex<BTreeMap<K, (ProcessIdentity, V)>>);
+///
+/// It has no lock, because a child would never get one that another thread held at the fork.
+pub(crate) struct FileCache<K, V>(ArcSwapOption<BTreeMap<K, (ProcessIdentity, V)>>);
 
-impl<K: Ord, V: Clone> FileCache<K, V> {
+impl<K: Clone + Ord, V: Clone> FileCache<K, V> {
     pub(crate) const fn new() -> Self {
-        Self(Mutex::new(BTreeMap::new()))
+        Self(ArcSwapOption::const_empty())
     }
 
     pub(crate) fn keep(&self, key: K, value: V) {
-        if let Some(mut cache) = self.lock() {
-            cache.insert(key, (ProcessIdentity::now(), value));
-        }
+        let entry = (ProcessIdentity::now(), value);
+        self.0.rcu(|cache| {
+            let mut cache = cache.as_deref().cloned().unwrap_or_default();
+            cache.insert(key.clone(), entry.clone());
+            Some(Arc::new(cache))
+        });
     }
 
     /// The cached value, if the root folder or user has changed since.
     pub(crate) fn known(&self, key: &K) -> Option<V> {
-        let cache = self.lock()?;
+        let cache = self.0.load_full()?;
         let (identity, value) = cache.get(key)?;
         (*identity != ProcessIdentity::now()).then(|| value.clone())
-    }
-
-    fn lock(&self) -> Option<MutexGuard<'_, BTreeMap<K, (ProcessIdentity, V)>>> {
-        for _ in 0..LOCK_ATTEMPTS_MAX {
-            match try_lock(&self.0) {
-                Some(cache) => return Some(cache),
-                None => thread::yield_now(),
-            }
-        }
-        None
     }
 }
 
@@ -131,15 +122,50 @@ fn is_out_of_reach(error: &io::Error) -> bool {
 
 #[cfg(all(test, unix))]
 mod tests {
+    use std::{sync::Barrier, thread};
+
     use super::*;
 
-    impl<K: Ord, V: Clone> FileCache<K, V> {
+    impl<K: Clone + Ord, V: Clone> FileCache<K, V> {
         /// As if the process had changed its root folder since.
         pub(crate) fn move_away(&self) {
-            for (identity, _) in self.lock().unwrap().values_mut() {
-                *identity = ProcessIdentity::without_root();
+            self.0.rcu(|cache| {
+                let mut cache = cache.as_deref().cloned().unwrap();
+                for (identity, _) in cache.values_mut() {
+                    *identity = ProcessIdentity::without_root();
+                }
+                Some(Arc::new(cache))
+            });
+        }
+    }
+
+    /// To a child, its parent's other threads have stopped wherever they were.
+    #[test]
+    fn stopped_thread_does_not_block_the_cache() {
+        /// A thread with this name stops when it copies a value.
+        const STOPS: &str = "stops";
+        static BARRIER: Barrier = Barrier::new(2);
+        struct Value;
+        impl Clone for Value {
+            fn clone(&self) -> Self {
+                if thread::current().name() == Some(STOPS) {
+                    BARRIER.wait();
+                    BARRIER.wait();
+                }
+                Self
             }
         }
+        let cache = FileCache::new();
+        cache.keep(1, Value);
+        cache.move_away();
+        thread::scope(|scope| {
+            let builder = thread::Builder::new().name(STOPS.to_owned());
+            builder.spawn_scoped(scope, || cache.known(&1)).unwrap();
+            BARRIER.wait();
+            let value = cache.known(&1);
+            BARRIER.wait();
+            assert!(value.is_some());
+        });
     }
 
     #[test]
