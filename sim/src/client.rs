@@ -120,6 +120,8 @@ pub struct Client {
     pub rng: SeededRng,
     /// When it requested its last successful change. Its reads are never older.
     pub wrote: Timestamp,
+    /// How often an HSM that was cut off or catching up has attached it.
+    pub stale_attaches: u64,
 }
 
 impl Client {
@@ -145,6 +147,7 @@ impl Client {
             current: None,
             key,
             ticket: Vec::new(),
+            stale_attaches: 0,
             sequence: 0,
             options: RequestOptions::default(),
             seen: IndexWatermarks::new(),
@@ -372,6 +375,7 @@ impl Client {
         if answer.reply.status != OK {
             return Ok(Some(answer));
         }
+        self.stale_attaches += u64::from(answer.stale);
         if let Some(line) = self.lines.get_mut(&key) {
             line.attached_with = Some(ticket);
         }
