@@ -3,12 +3,15 @@
 
     audit-verify.py customerCA.crt FILE…
 
+The first file may hold several CAs, as logs need after `kit rotate`.
 Needs the package `cryptography`. Exits with 0 where all is proved and nothing is missing.
 """
 
 import base64
+import contextlib
 import hashlib
 import json
+import re
 import struct
 import sys
 
@@ -24,6 +27,10 @@ START, CHANGE, CHECK, ALLOWANCE, EVENT, PRUNED = 1, 2, 5, 6, 7, 8
 
 class Fault(Exception):
     pass
+
+
+class OtherIssuer(Fault):
+    """The cluster's certificate is the owner's, but is not the audit certificate's issuer."""
 
 
 def message(data):
@@ -105,18 +112,21 @@ def may_sign_logs(certificate):
 
 
 class Trust:
-    def __init__(self, anchor, cluster_id):
-        self.anchor, self.cluster_id, self.keys = anchor, cluster_id, set()
+    def __init__(self, anchors, cluster_id):
+        self.anchors, self.cluster_id, self.keys = anchors, cluster_id, set()
 
     def admit(self, pair):
         if not pair["audit"]:
             return
         audit = x509.load_der_x509_certificate(base64.b64decode(pair["audit"]))
         cluster = x509.load_der_x509_certificate(base64.b64decode(pair["cluster"]))
-        if not signed_by(cluster, self.anchor) or not signed_by(audit, cluster):
+        anchor = next((it for it in self.anchors if signed_by(cluster, it)), None)
+        if anchor is None:
             raise Fault("a certificate is not under the owner's")
-        if not may_issue(self.anchor) or not may_issue(cluster):
+        if not may_issue(anchor) or not may_issue(cluster):
             raise Fault("the cluster's certificate may not issue certificates")
+        if not signed_by(audit, cluster):
+            raise OtherIssuer("a certificate is not under the owner's")
         if not may_sign_logs(audit):
             raise Fault("an audit certificate is for another purpose")
         names = audit.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -153,18 +163,19 @@ class Trust:
         return True
 
 
-def verify(anchor, path, earlier):
+def verify(anchors, path, earlier):
     """Verifies a file. Returns (hsm, chain), its last record, signed hashes, and heads of chains."""
     heads, signed = [], {}
     with open(path, encoding="utf-8") as file:
         header = json.loads(file.readline())
         if header["strongroom_audit"] != 1:
             raise Fault("another format")
-        trust = Trust(anchor, header["cluster_id"])
+        trust = Trust(anchors, header["cluster_id"])
         for pair in header["certificates"]:
             trust.admit(pair)
         for head in header["heads"]:
-            trust.admit(head)
+            with contextlib.suppress(OtherIssuer):
+                trust.admit(head)
             checkpoint = message(base64.b64decode(head["checkpoint"]))
             if trust.believes(checkpoint):
                 name = (field(checkpoint, 1, b"").decode(), field(checkpoint, 8, b""))
@@ -227,12 +238,15 @@ def verify(anchor, path, earlier):
 
 def main():
     with open(sys.argv[1], "rb") as file:
-        anchor = x509.load_pem_x509_certificate(file.read())
+        blocks = re.findall(b"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", file.read(), re.DOTALL)
+    if not blocks:
+        sys.exit(f"{sys.argv[1]} has no certificate in PEM form")
+    anchors = [x509.load_pem_x509_certificate(block) for block in blocks]
     files = {}
     good = True
     for path in sys.argv[2:]:
         try:
-            report = verify(anchor, path, files)
+            report = verify(anchors, path, files)
         except (Fault, KeyError, ValueError, IndexError) as fault:
             print(f"{path}: {fault}")
             good = False

@@ -82,6 +82,56 @@ fn an_exported_log_proves_itself_and_shows_where_it_was_tampered_with() {
         .ok();
     let output = strongroom(&["audit", "verify", "--ca"]).arg(&stranger).arg(&files[0]).fails();
     assert!(output.contains("not signed by the owner's"), "{output}");
+    let output = independent_under(&stranger, &files[..1]).fails();
+    assert!(output.contains("not under the owner's"), "{output}");
+    // After a kit rotation, the CA file has several certificates.
+    let both =
+        [stranger, region.dir().join("customerCA.crt")].map(|it| fs::read(it).expect("a CA"));
+    independent_under(&region.scratch.write("both.crt", both.concat()), &files[..1]).ok();
+}
+
+/// The log in `file`, signed under a new certificate of customerCA.
+fn forged_log(region: &Region, file: &Path, name: &str, kind: &str) -> String {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/forge_audit.py");
+    python().arg(script).arg(region.dir()).arg(file).args([name, kind]).text()
+}
+
+#[test]
+fn head_with_another_cluster_key_is_ignored() {
+    let region = Region::up("audit-head-issuer");
+    let file = &export(&region)[0];
+    let cluster_id = region.status()["cluster-id"].as_str().expect("an id").to_owned();
+    let split = |log: String| {
+        let (header, records) = log.split_once('\n').expect("a first line");
+        (serde_json::from_str::<Value>(header).expect("JSON"), records.to_owned())
+    };
+    let (mut header, records) = split(fs::read_to_string(file).expect("a file"));
+    let (other_header, other_records) = split(forged_log(&region, file, &cluster_id, "ca"));
+    let mismatched = serde_json::json!([{
+        "audit": other_header["certificates"][0]["audit"],
+        "cluster": header["certificates"][0]["cluster"],
+        "checkpoint": other_records.split_whitespace().last(),
+    }]);
+    let verifiers = |header: &Value, records: &str| {
+        let files = [region.scratch.write("mismatched.audit", format!("{header}\n{records}"))];
+        [verify(&region, &files), independent(&region, &files)]
+    };
+
+    header["heads"] = mismatched.clone();
+    for verifier in verifiers(&header, &records) {
+        verifier.ok();
+    }
+    // The head's key is not trusted.
+    for verifier in verifiers(&header, &other_records) {
+        let output = verifier.fails();
+        assert!(output.contains("checkpoint at record 2"), "{output}");
+    }
+    // The log's own certificates must match.
+    header["certificates"] = mismatched;
+    for verifier in verifiers(&header, &records) {
+        let output = verifier.fails();
+        assert!(output.contains("certificate"), "{output}");
+    }
 }
 
 #[test]
@@ -90,9 +140,7 @@ fn another_certificate_of_the_owners_cannot_sign_a_log() {
     let file = &export(&region)[0];
     let cluster_id = region.status()["cluster-id"].as_str().expect("an id").to_owned();
     let forge = |name: &str, kind: &str| {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/forge_audit.py");
-        let forged = python().arg(script).arg(region.dir()).arg(file).args([name, kind]).ok();
-        let files = [region.scratch.write("forged.audit", forged)];
+        let files = [region.scratch.write("forged.audit", forged_log(&region, file, name, kind))];
         let report = region.program("strongroom").arg("report").args(&files);
         [verify(&region, &files), independent(&region, &files), report]
     };
@@ -322,8 +370,12 @@ pub(crate) fn verify(region: &Region, files: &[PathBuf]) -> Program {
 
 /// The verifier of `docs/spec`, which shares nothing with Strongroom.
 pub(crate) fn independent(region: &Region, files: &[PathBuf]) -> Program {
+    independent_under(&region.dir().join("customerCA.crt"), files)
+}
+
+fn independent_under(ca: &Path, files: &[PathBuf]) -> Program {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/spec/audit-verify.py");
-    python().arg(script).arg(region.dir().join("customerCA.crt")).args(files)
+    python().arg(script).arg(ca).args(files)
 }
 
 fn python() -> Program {

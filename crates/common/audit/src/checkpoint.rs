@@ -177,8 +177,14 @@ pub struct TrustAnchors {
 
 /// Why a certificate is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct UntrustedCertificate(pub String);
+pub enum UntrustedCertificate {
+    /// The cluster's certificate is the owner's, but is not the audit certificate's issuer.
+    #[error("the audit certificate {0}")]
+    OtherIssuer(ChainFault),
+    /// Any other fault.
+    #[error("{0}")]
+    Invalid(String),
+}
 
 impl TrustAnchors {
     /// Trusts certificates under this customerCA (DER).
@@ -187,7 +193,7 @@ impl TrustAnchors {
     /// [`UntrustedCertificate`] if it is not a certificate.
     pub fn under(anchor: &[u8]) -> Result<Self, UntrustedCertificate> {
         let anchor = Certificate::from_der(anchor).map_err(|e| {
-            UntrustedCertificate(format!("the owner's certificate does not parse: {e}"))
+            UntrustedCertificate::Invalid(format!("the owner's certificate does not parse: {e}"))
         })?;
         Ok(Self { anchor: Some(anchor), ..Self::default() })
     }
@@ -220,10 +226,10 @@ impl TrustAnchors {
         cluster: &[u8],
         cluster_id: &str,
     ) -> Result<(), UntrustedCertificate> {
-        let refuse = |why: &str| Err(UntrustedCertificate(why.to_owned()));
+        let refuse = |why: &str| Err(UntrustedCertificate::Invalid(why.to_owned()));
         let parse = |what: &str, der: &[u8]| {
             Certificate::from_der(der).map_err(|e| {
-                UntrustedCertificate(format!("the {what} certificate does not parse: {e}"))
+                UntrustedCertificate::Invalid(format!("the {what} certificate does not parse: {e}"))
             })
         };
         let Some(anchor) = &self.anchor else { return Ok(()) };
@@ -253,6 +259,12 @@ impl TrustAnchors {
             Ok(()) => {}
             Err(_) if is_other_signer(&verified) => {
                 return refuse("the cluster's certificate is not signed by the owner's");
+            }
+            Err(ChainError {
+                depth: 2,
+                fault: fault @ (ChainFault::Issuer | ChainFault::Signature(_)),
+            }) => {
+                return Err(UntrustedCertificate::OtherIssuer(fault));
             }
             Err(ChainError { depth, fault }) => {
                 let which = ["owner's", "cluster's"].get(depth).unwrap_or(&"audit");

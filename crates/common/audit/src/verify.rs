@@ -9,7 +9,7 @@ use prost::Message;
 
 use crate::file::{CertificatePair, FileHeader, MalformedLine};
 use crate::records::{AllowanceRecord, ChangeRecord, HeadRecord, PrunedRecord, StartRecord};
-use crate::{ChainHead, Checkpoint, Record, RecordKind, TrustAnchors, uses};
+use crate::{ChainHead, Checkpoint, Record, RecordKind, TrustAnchors, UntrustedCertificate, uses};
 
 /// Why a file is not the HSM's log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -236,17 +236,22 @@ impl LogVerifier {
     pub fn new(mut trust: TrustAnchors, line: &str) -> Result<Self, VerifyError> {
         let header = FileHeader::from_line(line).map_err(|e| VerifyError::Header(e.to_string()))?;
         let admit = |trust: &mut TrustAnchors, pair: &CertificatePair| {
-            let admitted = trust.admit(&pair.audit, &pair.cluster, &header.cluster_id);
-            admitted.map_err(|e| VerifyError::Header(e.to_string()))
+            trust.admit(&pair.audit, &pair.cluster, &header.cluster_id)
         };
+        let untrusted = |e: UntrustedCertificate| VerifyError::Header(e.to_string());
         for certificates in &header.certificates {
-            admit(&mut trust, certificates)?;
+            admit(&mut trust, certificates).map_err(untrusted)?;
         }
         let mut heads = Vec::new();
         for head in &header.heads {
             let certificates = &head.certificates;
             if !certificates.audit.is_empty() {
-                admit(&mut trust, certificates)?;
+                match admit(&mut trust, certificates) {
+                    // Below level 4, a head that was proposed just before the cluster's key changed is stored with the
+                    // new key's certificate. It stays for good if its HSM is then lost.
+                    Ok(()) | Err(UntrustedCertificate::OtherIssuer(_)) => {}
+                    Err(e) => return Err(untrusted(e)),
+                }
             }
             // Ignore the head of an uncertified HSM: it proves nothing.
             if let (true, Some(chain)) = (trust.believes(&head.checkpoint), head.checkpoint.chain())

@@ -17,7 +17,7 @@ pub struct AuditHead {
     pub checkpoint: Vec<u8>,
     /// The audit key's certificate, DER; empty if the cluster has no owner.
     pub certificate: Vec<u8>,
-    /// Its issuer's certificate, added when the entry is applied.
+    /// Its issuer's certificate. Below level 4, `apply` replaces it with the cluster's current one.
     pub cluster_certificate: Vec<u8>,
     /// The HSM's log is full: it serves nobody and should not lead.
     pub full: bool,

@@ -56,7 +56,7 @@ impl History {
             hash: [2; 32],
             checkpoint: b"checkpoint".to_vec(),
             certificate: vec![0x30, 3],
-            cluster_certificate: Vec::new(),
+            cluster_certificate: vec![0x30, 1],
             full: true,
         };
         self.must(Actor::System, Command::CommitAuditHead { node: NodeId(1), head: head.into() });

@@ -188,14 +188,15 @@ impl AuditLog {
             return Ok(());
         }
         let Some(chain) = checkpoint.chain() else { return Ok(()) };
+        let (certificate, cluster_certificate) = self.certificates()?.unwrap_or_default();
         let head = AuditHead {
             hsm_id: checkpoint.hsm_id.clone(),
             chain: self.node.audit_extent().chain_id,
             sequence: chain.sequence,
             hash: chain.hash,
             checkpoint: checkpoint.encode_to_vec(),
-            certificate: self.certificates()?.map(|(audit, _)| audit).unwrap_or_default(),
-            cluster_certificate: Vec::new(),
+            certificate,
+            cluster_certificate,
             full,
         };
         propose(&*self.node, Command::CommitAuditHead { node, head: Box::new(head) })?;

@@ -2,6 +2,7 @@
 
 use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
+use crate::level::AUDIT_HEAD_NAMES_ISSUER;
 use crate::limits::AUDIT_HEADS_MAX;
 use crate::{Action, AuditHead, AuditPolicy, NodeId, Outcome, Principal, State};
 
@@ -13,7 +14,10 @@ impl State {
         mut head: AuditHead,
     ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
-        head.cluster_certificate = self.cluster_certificate().unwrap_or_default().to_vec();
+        // Older HSMs send no issuer. The current certificate is the wrong one if the key has changed since the proposal.
+        if self.level() < AUDIT_HEAD_NAMES_ISSUER {
+            head.cluster_certificate = self.cluster_certificate().unwrap_or_default().to_vec();
+        }
         if head.is_invalid() {
             return Err(bad("invalid audit log head: a field is empty or too long"));
         }
@@ -49,8 +53,9 @@ mod tests {
     use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD, CKR_USER_NOT_LOGGED_IN};
 
     use super::*;
+    use crate::testing::members::member;
     use crate::testing::{TestVault, ckr};
-    use crate::{Actor, Command};
+    use crate::{Actor, Command, Member};
 
     fn commit(vault: &TestVault, node: u64, sequence: u64) -> Command {
         let member = vault.state.member(NodeId(node)).cloned().unwrap_or_default();
@@ -90,6 +95,23 @@ mod tests {
         vault.must(Actor::System, Command::CommitAuditHead { node, head });
         assert_eq!(sequences(&vault), [(1, 2)]);
         vault.check();
+    }
+
+    #[test]
+    fn head_keeps_its_issuer_across_a_new_certificate() {
+        for (level, expected) in [(3, b"new"), (4, b"old")] {
+            let mut vault = TestVault::cloudhsm();
+            vault.add(Member { level, ..member(1) }).expect("the first member");
+            let (hsm_id, cluster_certificate) = (member(1).hsm_id, b"old".to_vec());
+            let head = Box::new(AuditHead { hsm_id, cluster_certificate, ..AuditHead::default() });
+            let cluster_certificate = b"new".to_vec();
+            let install = Command::InstallClusterCertificate { generation: 1, cluster_certificate };
+            vault.must(Actor::System, install);
+            vault.must(Actor::System, Command::CommitAuditHead { node: NodeId(1), head });
+            let (_, head) = vault.state.audit_heads().next().expect("a head");
+            assert_eq!(head.cluster_certificate, expected, "level {level}");
+            vault.check();
+        }
     }
 
     #[test]
