@@ -249,8 +249,11 @@ impl BoundProgram {
 
     /// The HSM that asked for a renewal on `connection`, and got it, must not ask again.
     fn check_renewed(&mut self, connection: Option<[u8; 32]>, handle: u64, renewal: &CallResult) {
+        // Unlike the shipped client's, this renewal may have failed over to another HSM.
+        let was_renewed_there = self.client.channel_binding() == connection;
         let called = self.client.call(&|| encrypt_zeros(handle));
-        if self.client.channel_binding() == connection
+        if was_renewed_there
+            && self.client.channel_binding() == connection
             && called.until < renewal.from + moments(MAX_AGE_MS / 2 - 1)
             && called.reply.is_some_and(|reply| reply.renewal() != LoginRenewal::NotDue)
         {

@@ -120,8 +120,6 @@ pub struct Client {
     pub rng: SeededRng,
     /// When it requested its last successful change. Its reads are never older.
     pub wrote: Timestamp,
-    /// How often an HSM that was cut off or catching up has attached it.
-    pub stale_attaches: u64,
 }
 
 impl Client {
@@ -147,7 +145,6 @@ impl Client {
             current: None,
             key,
             ticket: Vec::new(),
-            stale_attaches: 0,
             sequence: 0,
             options: RequestOptions::default(),
             seen: IndexWatermarks::new(),
@@ -375,11 +372,17 @@ impl Client {
         if answer.reply.status != OK {
             return Ok(Some(answer));
         }
-        self.stale_attaches += u64::from(answer.stale);
         if let Some(line) = self.lines.get_mut(&key) {
             line.attached_with = Some(ticket);
+            line.attached_while_stale = answer.stale;
         }
         Ok(None)
+    }
+
+    /// Whether the HSM that last answered was cut off or catching up when it attached this client.
+    #[must_use]
+    pub fn attached_while_stale(&self) -> bool {
+        self.current.and_then(|key| self.lines.get(&key)).is_some_and(|it| it.attached_while_stale)
     }
 
     /// One request and its reply, watched.

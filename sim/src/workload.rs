@@ -538,10 +538,9 @@ impl PasswordGuesser {
         if called.status() == Some(CKR_OK) && !called.cut_off && client.rng.chance(300) {
             pass(Duration::from_millis(BEHIND_MS_MAX + self.world.speed.extra_lag_ms()));
             client.hang_up();
-            let stale_attaches = client.stale_attaches;
             let called = client.call(&|| Operation::Logout(message::Logout {}));
             // Attach checks the ticket. A logout then succeeds even if the HSM has since learned that the login ended.
-            if called.status() == Some(CKR_OK) && client.stale_attaches == stale_attaches {
+            if called.status() == Some(CKR_OK) && !client.attached_while_stale() {
                 self.world.history.problem("a ticket is good for something after its logout");
             }
         }

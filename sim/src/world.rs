@@ -65,6 +65,8 @@ pub struct ClientConnection {
     pub binding: [u8; 32],
     /// The ticket that the client attached with.
     pub attached_with: Option<Vec<u8>>,
+    /// Whether its HSM was cut off or catching up then.
+    pub attached_while_stale: bool,
 }
 
 impl World {
@@ -254,6 +256,7 @@ impl World {
             requests,
             binding,
             attached_with: None,
+            attached_while_stale: false,
         })
     }
 }
