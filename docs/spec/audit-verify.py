@@ -3,7 +3,7 @@
 
     audit-verify.py customerCA.crt FILE…
 
-The first file may hold several CAs, as logs need after `kit rotate`.
+The first file may hold several CAs, as logs need after `kit rotate`. Give each log's files oldest first.
 Needs the package `cryptography`. Exits with 0 where all is proved and nothing is missing.
 """
 
@@ -166,7 +166,7 @@ class Trust:
 def verify(anchors, path, earlier):
     """Verifies a file. Returns (hsm, chain), its last record, signed hashes, and heads of chains."""
     heads, signed = [], {}
-    with open(path, encoding="utf-8") as file:
+    with open(path, encoding="utf-8-sig") as file:
         header = json.loads(file.readline())
         if header["strongroom_audit"] != 1:
             raise Fault("another format")
@@ -237,6 +237,8 @@ def verify(anchors, path, earlier):
 
 
 def main():
+    if len(sys.argv) < 3:
+        sys.exit("no log to verify. Usage: audit-verify.py customerCA.crt FILE...")
     with open(sys.argv[1], "rb") as file:
         blocks = re.findall(b"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", file.read(), re.DOTALL)
     if not blocks:
@@ -247,7 +249,7 @@ def main():
     for path in sys.argv[2:]:
         try:
             report = verify(anchors, path, files)
-        except (Fault, KeyError, ValueError, IndexError) as fault:
+        except (Fault, KeyError, ValueError, IndexError, OSError) as fault:
             print(f"{path}: {fault}")
             good = False
             continue

@@ -74,6 +74,12 @@ fn an_exported_log_proves_itself_and_shows_where_it_was_tampered_with() {
             assert!(output.contains(&expected), "{expected}: {output}");
         }
     }
+    // As an editor on Windows saves it.
+    let saved =
+        [region.scratch.write("saved.audit", format!("\u{feff}{}\r\n", records.join("\r\n")))];
+    verify(&region, &saved).ok();
+    independent(&region, &saved).ok();
+    assert!(independent(&region, &[]).fails().contains("no log to verify"));
     // Another owner's certificate proves nothing.
     let stranger = region.scratch.file("stranger.crt");
     program("openssl")

@@ -15,9 +15,19 @@ use strongroom_wire::message::{AuditCertificates, AuditRecord, AuditStatusReply}
 // Every record that can be exported can be read back.
 const _: () = assert!(AUDIT_BODY_BYTES_READ_MAX.div_ceil(3) * 4 + 128 < LINE_BYTES_MAX);
 
+/// Opens a file, and skips the byte order mark that an editor may have added.
+fn open(path: &Path) -> std::io::Result<BufReader<File>> {
+    const BOM: &[u8] = "\u{feff}".as_bytes();
+    let mut file = BufReader::new(File::open(path)?);
+    if file.fill_buf()?.starts_with(BOM) {
+        file.consume(BOM.len());
+    }
+    Ok(file)
+}
+
 /// Calls `with` for each line of a file, the first one included.
 pub(crate) fn each_line(path: &Path, mut with: impl FnMut(&str) -> Result) -> Result {
-    let mut file = BufReader::new(File::open(path).map_err(Error::file(path))?);
+    let mut file = open(path).map_err(Error::file(path))?;
     let mut line = String::new();
     loop {
         line.clear();
@@ -29,16 +39,14 @@ pub(crate) fn each_line(path: &Path, mut with: impl FnMut(&str) -> Result) -> Re
         let line = line.strip_suffix('\n').ok_or_else(|| {
             Error::file(path)("the last line is truncated, or a line is too long")
         })?;
-        with(line)?;
+        with(line.strip_suffix('\r').unwrap_or(line))?;
     }
 }
 
 /// A file's header, not yet verified.
 pub(crate) fn first_line(path: &Path) -> Result<FileHeader> {
-    let (file, mut line) = (File::open(path).map_err(Error::file(path))?, String::new());
-    BufReader::new(file.take(LINE_BYTES_MAX as u64))
-        .read_line(&mut line)
-        .map_err(Error::file(path))?;
+    let (file, mut line) = (open(path).map_err(Error::file(path))?, String::new());
+    file.take(LINE_BYTES_MAX as u64).read_line(&mut line).map_err(Error::file(path))?;
     if line.is_empty() {
         return Err(Error::file(path)("the file is empty"));
     }

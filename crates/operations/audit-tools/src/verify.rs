@@ -79,6 +79,13 @@ pub fn run(
         }
     }
     missing.sort();
+    if let Some(last) = missing.last_mut() {
+        // Servers archive at different times, so a healthy cluster's archive lacks the newest records.
+        last.push_str(
+            "\nIf the HSM is still a member, get its newest records with `strongroom audit export`, and verify them \
+             with these files",
+        );
+    }
     Error::if_any(missing)
 }
 
