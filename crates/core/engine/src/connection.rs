@@ -269,6 +269,7 @@ impl Connection {
         if self.request.conditions.len() > TRANSACTION_RECORDS_MAX {
             bail!("a request may have at most 16 conditions");
         }
+        self.catch_up_for_change(&operation)?;
         // The vault checks a write's conditions, when it applies the write.
         if !self.request.conditions.is_empty() && !matches!(operation, Operation::WriteRecords(_)) {
             self.check_conditions()?;

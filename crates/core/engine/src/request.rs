@@ -35,6 +35,8 @@ pub(crate) struct RequestState {
     pub(crate) caller: Option<Box<Caller>>,
     /// The login that it has opened, if it may be attached without a proof of its key.
     pub(crate) opened_login: Option<LoginClaim>,
+    /// It is a change that a cut-off HSM can't make.
+    pub(crate) needs_majority: bool,
     /// The vault has refused its entry, so the audit log has that refusal.
     pub(crate) is_refused_in_log: bool,
 }

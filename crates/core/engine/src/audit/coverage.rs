@@ -20,7 +20,7 @@ impl Connection {
             Err(_) => who.user().map(Some).ok_or_else(Error::not_logged_in),
         })?;
         let engine = self.engine.clone();
-        engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         let hsm_id = &engine.identity.hsm_id;
         let mut reply = LastUsesReply {
             hsm_id: hsm_id.clone(),

@@ -92,7 +92,7 @@ struct FoundKey {
 impl Connection {
     pub(crate) fn list_keys(&mut self, request: &ListKeys) -> Result<Outcome, Error> {
         self.may(&Action::ReadAudit)?;
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         let user = match request.user.as_str() {
             "" => None,
             name => match self.read_state(|state| state.user_by_name(name).map(|user| user.id)) {

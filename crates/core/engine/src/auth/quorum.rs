@@ -98,6 +98,9 @@ impl Connection {
         if shared_users.len() > strongroom_vault::limits::SHARED_USERS_MAX {
             bail!("a key cannot be shared with more than 1,024 users");
         }
+        if !shared_users.is_empty() {
+            self.read_barrier()?;
+        }
         let shared = self.read_state(|state| {
             let id = |name: &String| {
                 let user = state.user_by_name(name)?;
@@ -190,7 +193,7 @@ impl Connection {
     }
 
     pub(crate) fn list_tokens(&mut self) -> Result<Outcome, Error> {
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         // The state's clock stands still while nothing changes.
         let now = (self.engine.clock)();
         let tokens = self.read_state(|state| {
@@ -213,7 +216,7 @@ impl Connection {
     }
 
     pub(crate) fn quorum_values(&mut self) -> Result<Outcome, Error> {
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         let (values, timeouts, enforces_requests) = self.read_state(|state| {
             (state.quorum_values(), state.token_timeouts(), state.enforces_requests())
         });
@@ -326,7 +329,7 @@ impl Connection {
     }
 
     pub(crate) fn trust_anchors(&mut self) -> Result<Outcome, Error> {
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         Ok(self.trust_anchors_of(|_| true))
     }
 

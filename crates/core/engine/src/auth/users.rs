@@ -122,8 +122,6 @@ impl Connection {
         check_name(&request.user)?;
         let name = request.user.to_ascii_lowercase();
         password::check_rules(self.personality(), &request.password)?;
-        // The new verifier takes its salt from the newest one.
-        self.engine.read_barrier(self.request.header.seen)?;
         self.may_change_credentials(&name, role)?;
         self.require_level(PASSWORDS_ROTATE)?;
         let verifier = match self.read_state(|state| state.user_by_name(&name)?.verifier.clone()) {
@@ -141,7 +139,7 @@ impl Connection {
     /// Everybody may know the users (cloudhsm-cli `user list` needs no login).
     pub(crate) fn list_users(&mut self) -> Result<message::Outcome, Error> {
         // The list must miss no user.
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         let now_ms = (self.engine.clock)();
         let users = self.read_state(|state| {
             let now_ms = now_ms.max(state.time_ms());
@@ -228,7 +226,7 @@ impl Connection {
             // A local HSM has no operator who could raise its level, and no older peer.
             self.engine.propose_own(Command::RaiseLevel { level: LEVEL })?;
         }
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         Ok(self.read_state(|state| state.require_level(level))?)
     }
 

@@ -6,8 +6,10 @@
 
 use std::time::Duration;
 
-use strongroom_vault::{LogIndex, MajorityContact, ReplicationError};
+use strongroom_vault::{Handle, LogIndex, MajorityContact, ReplicationError};
+use strongroom_wire::message::Operation;
 
+use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::Error;
 
@@ -15,6 +17,62 @@ use crate::error::Error;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for entries that a client has seen elsewhere, before asking the majority.
 const LAG_MAX: Duration = Duration::from_millis(100);
+
+impl Connection {
+    /// A change is checked here before it is proposed. A stale state could refuse it wrongly, or take it for done.
+    pub(crate) fn catch_up_for_change(&mut self, operation: &Operation) -> Result<(), Error> {
+        self.request.needs_majority = needs_majority(operation);
+        match operation {
+            // These are frequent. A deletion catches up before it refuses, and only the vault checks records.
+            Operation::DestroyObject(_) | Operation::WriteRecords(_) => Ok(()),
+            _ if self.is_new_change() => self.read_barrier(),
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits until all committed entries are applied here. Call it before you report something as missing. A cut-off
+    /// HSM uses its own state, if that is no older than the client's.
+    ///
+    /// It sends a change elsewhere instead: "no such key" would tell a program that a key is gone which still exists.
+    pub(crate) fn read_barrier(&mut self) -> Result<(), Error> {
+        let engine = &self.engine;
+        if !engine.is_cut_off() {
+            match engine.barriers.pass(|| engine.replicator.read_barrier()) {
+                Ok(index) => return engine.wait(index),
+                Err(ReplicationError::CutOff) => engine.check_contact()?,
+                Err(ReplicationError::NoQuorum) if engine.is_cut_off() => engine.check_contact()?,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if self.is_new_change() {
+            return Err(self.engine.no_change());
+        }
+        self.engine.wait(self.request.header.seen)
+    }
+
+    /// A retry of an applied change gets its first result, with or without a majority.
+    fn is_new_change(&mut self) -> bool {
+        self.request.needs_majority && matches!(self.remembered(), Ok(None))
+    }
+}
+
+/// Whether the operation is a change that can't be confined to session objects.
+fn needs_majority(operation: &Operation) -> bool {
+    match operation {
+        Operation::DestroyObject(request) => !Handle(request.handle).is_session(),
+        Operation::SetAttributes(request) => !Handle(request.handle).is_session(),
+        Operation::GenerateKey(_)
+        | Operation::GenerateKeyPair(_)
+        | Operation::CreateObject(_)
+        | Operation::CopyObject(_)
+        | Operation::UnwrapKey(_)
+        | Operation::DeriveKey(_)
+        | Operation::DeriveKeyPair(_)
+        | Operation::EncapsulateKey(_)
+        | Operation::DecapsulateKey(_) => false,
+        other => other.is_change(),
+    }
+}
 
 impl Engine {
     /// Whether this HSM is cut off from the majority.
@@ -69,22 +127,6 @@ impl Engine {
             "this HSM is cut off from the majority of its cluster{leader}: keys can be used, but nothing can be \
              changed. Use another HSM; if most HSMs are lost for good, run `strongroom recover`"
         ))
-    }
-
-    /// Waits until all committed entries are applied here. Call it before you report something as missing. A cut-off
-    /// HSM uses its own state, if that is no older than the client's.
-    pub(crate) fn read_barrier(&self, seen: LogIndex) -> Result<(), Error> {
-        if self.is_cut_off() {
-            return self.wait(seen);
-        }
-        match self.barriers.pass(|| self.replicator.read_barrier()) {
-            Ok(index) => self.wait(index),
-            Err(ReplicationError::CutOff) => self.check_contact().and_then(|()| self.wait(seen)),
-            Err(ReplicationError::NoQuorum) if self.is_cut_off() => {
-                self.check_contact().and_then(|()| self.wait(seen))
-            }
-            Err(error) => Err(error.into()),
-        }
     }
 
     /// Waits until this HSM has what its client has seen, as far as the request needs it.

@@ -35,7 +35,7 @@ impl Connection {
             bail!("the nonce must have 8 to 64 bytes");
         }
         // The attributes must not be older than the nonce.
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         if self.engine.is_cut_off() {
             return Err(self.engine.no_change());
         }

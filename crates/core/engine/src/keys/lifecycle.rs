@@ -34,7 +34,7 @@ impl Connection {
 
     pub(crate) fn list_deleted_keys(&mut self, request: ListDeletedKeys) -> Result<Outcome, Error> {
         let template = template::attributes(request.template)?;
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         let engine = self.engine.clone();
         self.view(|state, who| {
             who.user().ok_or_else(Error::not_logged_in)?;
@@ -79,7 +79,7 @@ impl Connection {
         &mut self,
         request: &ListDeletedUsers,
     ) -> Result<Outcome, Error> {
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         self.may(&Action::ManageUsers)?;
         let role =
             (!request.user.is_empty()).then(|| self.requested_role(request.role)).transpose()?;

@@ -103,7 +103,7 @@ impl Connection {
             _ => {}
         }
         self.leave_batch()?;
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         self.view(look)?.ok_or_else(|| Refusal::no_such_object().into())
     }
 
@@ -289,7 +289,7 @@ impl Connection {
             return Ok(());
         }
         let RequestHeader { sequence, lowest_unanswered, .. } = self.request.header;
-        let object = match self.object(handle) {
+        let object = match self.object_to_destroy(handle) {
             Err(_) if handle.is_session() && self.client()?.objects.destroyed_by(sequence) => {
                 return Ok(());
             }
@@ -297,7 +297,6 @@ impl Connection {
             Err(_) if !handle.is_session() && self.already_done()? => return Ok(()),
             object => object?,
         };
-        self.may(&Action::Destroy(object.record()))?;
         match object {
             VisibleObject::Token(object) => {
                 self.engine.tick_before_deletion()?;
@@ -312,6 +311,17 @@ impl Connection {
         }
         self.authorizations.forget(handle);
         Ok(())
+    }
+
+    fn object_to_destroy(&mut self, handle: Handle) -> Result<VisibleObject, Error> {
+        let object = self.object(handle)?;
+        match self.may(&Action::Destroy(object.record())) {
+            // This HSM may have missed the change that allows it, such as a transfer.
+            Err(_) if !handle.is_session() => self.read_barrier()?,
+            verdict => return verdict.map(|()| object),
+        }
+        let object = self.object(handle)?;
+        self.may(&Action::Destroy(object.record())).map(|()| object)
     }
 
     /// C_CloseSession: "all session objects created by the session are destroyed" (PKCS#11 2.40,

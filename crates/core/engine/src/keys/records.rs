@@ -60,7 +60,7 @@ impl Connection {
         let ReadRecords { prefix, after, parent, max, fresh } = request;
         self.raise_local_level()?;
         if *fresh {
-            self.engine.read_barrier(self.request.header.seen)?;
+            self.read_barrier()?;
         }
         let max = (*max as usize).clamp(1, FIND_HANDLES_MAX);
         let time_ms = (self.engine.clock)();

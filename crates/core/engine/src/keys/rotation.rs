@@ -81,7 +81,7 @@ impl Connection {
         let Ok(client) = self.client() else { return Vec::new() };
         let handle = client.objects.resolve(handle);
         // Include a version that another HSM has just made.
-        if handle.is_session() || self.engine.read_barrier(self.request.header.seen).is_err() {
+        if handle.is_session() || self.read_barrier().is_err() {
             return Vec::new();
         }
         self.read_state(|state| state.other_versions(handle).collect())

@@ -68,7 +68,7 @@ impl Connection {
         }
         if after == Handle(0) || !request.kinds.is_empty() {
             // A search must miss nothing, and the client may cache its page, so start with a read barrier.
-            self.engine.read_barrier(self.request.header.seen)?;
+            self.read_barrier()?;
         }
         let (handles, objects, kinds) = (Vec::new(), Vec::new(), request.kinds);
         let mut page = SearchPage { handles, max, kinds, objects, bytes: 0, after, unsealed: 0 };

@@ -22,7 +22,7 @@ const SIGNATURE_BYTES_MAX: usize = 256;
 impl Connection {
     pub(crate) fn list_requests(&mut self, request: ListRequests) -> Result<Outcome, Error> {
         self.check_requests_exist()?;
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         let now_ms = (self.engine.clock)();
         self.view(|state, who| {
             let user =
@@ -130,7 +130,7 @@ impl Connection {
             bail!("a key can have up to {NAMED_APPROVERS_MAX} approvers");
         }
         self.check_requests_exist()?;
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         self.read_state(|state| {
             for NamedApprover { user: name, public_key } in approvers {
                 let Some(user) = state.user_by_name(name) else {

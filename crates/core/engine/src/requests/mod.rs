@@ -70,7 +70,7 @@ impl Connection {
             );
         }
         self.leave_batch()?;
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         // Approvers approve signing keys, and not only names.
         let mut access = self.request.access.take();
         if let Some(access) = &mut access {

@@ -115,7 +115,7 @@ impl Connection {
             let (who, client_key) = match self.login_of(claim.login) {
                 // It may have been opened a moment ago, by way of another HSM.
                 Err(_) => {
-                    self.engine.read_barrier(self.request.header.seen)?;
+                    self.read_barrier()?;
                     self.await_login(claim.login)?
                 }
                 known => known?,

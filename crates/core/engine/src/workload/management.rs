@@ -20,7 +20,7 @@ use crate::error::{Error, bail};
 impl Connection {
     pub(crate) fn login_trust(&mut self) -> Result<Outcome, Error> {
         self.login().ok_or_else(Error::not_logged_in)?;
-        self.engine.read_barrier(self.request.header.seen)?;
+        self.read_barrier()?;
         let engine = std::sync::Arc::clone(&self.engine);
         self.view(|state, who| {
             let sees_all = matches!(who.role(), Some(Role::Admin | Role::Auditor));
@@ -53,8 +53,6 @@ impl Connection {
         {
             bail!("cannot use the CA of the keys' address: {error}");
         }
-        // This HSM may not have applied a raise of the level yet.
-        self.engine.read_barrier(self.request.header.seen)?;
         let level = self.read_state(State::level);
         let set = if keys.is_empty() && !jwks_url.is_empty() {
             Ok(IssuerKeySet::default())
@@ -125,7 +123,6 @@ impl Connection {
     /// user away from the owner.
     pub(crate) fn enrol_gateway_key(&mut self, request: EnrolGatewayKey) -> Result<(), Error> {
         let user = self.login().ok_or_else(Error::not_logged_in)?.user;
-        self.engine.read_barrier(self.request.header.seen)?;
         let (owner, owner_id, statement, node) = self.read_state(|state| {
             let owner = state.trust_anchor().and_then(|der| Certificate::from_der(der).ok());
             let statement =
@@ -169,7 +166,6 @@ impl Connection {
         self.may(&Action::ManageUsers)?;
         self.require_level(HAS_WORKLOAD_LOGINS)?;
         let role = self.requested_role(role)?;
-        self.engine.read_barrier(self.request.header.seen)?;
         Ok(self.read_state(|state| state.named(name, role).map(|user| user.id))?)
     }
 }

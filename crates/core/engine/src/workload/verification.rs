@@ -105,7 +105,7 @@ impl Connection {
             self.engine.request_issuer_keys(issuers, may_wait);
         }
         if may_wait && !matches!(cause, ProofError::Malformed(_) | ProofError::WrongSignature) {
-            self.engine.read_barrier(self.request.header.seen)?;
+            self.read_barrier()?;
             if self.read_state(|state| state.last_change() > checked_at) {
                 match self.match_proof(proof, purpose, &mut identity) {
                     Ok(matched) => return Ok(matched),

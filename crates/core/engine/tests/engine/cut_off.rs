@@ -6,7 +6,8 @@ use std::sync::Arc;
 use cryptoki_sys::*;
 use strongroom_vault::limits::LOGIN_FAILURES_MAX;
 use strongroom_wire::message::{
-    FindObjects, Login, Operation, Ping, Reply, Retry, Role, SetCutOffPolicy, Topology,
+    FindObjects, Login, Operation, Ping, Reply, Retry, Role, RotateKey, SetAttributes,
+    SetCutOffPolicy, ShareKey, Topology, TransferKey,
 };
 
 use crate::follower::*;
@@ -325,4 +326,67 @@ fn without_a_disk_for_failures_nobody_logs_in_on_an_hsm_that_is_cut_off() {
     let mut alice = other.client();
     let refused = alice.log_in("alice", Role::CryptoUser, PASSWORD).unwrap_err();
     assert_eq!(refused.status, CKR_DEVICE_ERROR);
+}
+
+#[test]
+fn change_of_an_unknown_key_is_sent_elsewhere() {
+    let hsm = Hsm::raised();
+    let (other, link) = follower(&hsm, None);
+    let mut here = other.alice();
+    link.cut_off_for(Some(5));
+    let handle = hsm.alice().object(aes(&[]));
+    for change in [
+        destroy(handle),
+        set_label(handle, b"new"),
+        Operation::RotateKey(RotateKey { handle }),
+        transfer_to_bob(handle),
+    ] {
+        here.sequence += 1;
+        let reply = here.send(here.sequence, change);
+        assert!(elsewhere(&reply), "{}", reply.message);
+    }
+    link.cut_off_for(None);
+    here.done(destroy(handle));
+    assert_eq!(here.refused(destroy(handle)), CKR_OBJECT_HANDLE_INVALID);
+}
+
+#[test]
+fn setting_a_stale_value_again_is_a_change() {
+    let hsm = Hsm::active();
+    let (other, link) = follower(&hsm, None);
+    let (mut alice, mut here) = (hsm.alice(), other.alice());
+    let handle = here.object(aes(&[(CKA_LABEL, b"old")]));
+    link.cut_off_for(Some(5));
+    alice.done(set_label(handle, b"new"));
+    here.sequence += 1;
+    assert!(elsewhere(&here.send(here.sequence, set_label(handle, b"old"))));
+    link.cut_off_for(None);
+    assert_eq!(here.attribute(handle, CKA_LABEL).unwrap(), b"old", "this HSM still lags");
+    here.done(set_label(handle, b"old"));
+    assert_eq!(alice.attribute(handle, CKA_LABEL).unwrap(), b"old");
+}
+
+#[test]
+fn lagging_hsm_catches_up_before_it_refuses_a_change() {
+    let hsm = Hsm::raised();
+    let (other, _link) = follower(&hsm, None);
+    let (mut alice, mut here, mut bob) = (hsm.alice(), other.alice(), other.bob());
+    let handle = here.object(aes(&[]));
+    alice.done(set_label(handle, b"first"));
+    here.done(set_label(handle, b"second"));
+
+    let role = Role::CryptoUser.into();
+    here.done(Operation::ShareKey(ShareKey { handle, user: "bob".into(), role, share: true }));
+    assert_eq!(bob.refused(destroy(handle)), CKR_ACTION_PROHIBITED);
+    alice.call(transfer_to_bob(handle)).unwrap();
+    bob.done(destroy(handle));
+}
+
+fn transfer_to_bob(handle: u64) -> Operation {
+    Operation::TransferKey(TransferKey { handle, new_owner: "bob".into(), allow_duplicates: false })
+}
+
+fn set_label(handle: u64, label: &[u8]) -> Operation {
+    let template = Some(template(&[(CKA_LABEL, label)]));
+    Operation::SetAttributes(SetAttributes { handle, template })
 }
