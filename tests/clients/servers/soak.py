@@ -18,7 +18,7 @@ from pathlib import Path
 import boto3
 import botocore.config
 import PyKCS11
-from harness import INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, attempt, cli, pkcs11_session, status, strongroom
+from harness import ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, attempt, cli, pkcs11_session, status, strongroom
 import messages
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
@@ -32,6 +32,8 @@ ARCHIVE_SECONDS = 20
 CALLS_PER_SECOND_MAX = 6000
 DISK_BYTES_MAX = 1024 * MIB + SECONDS * 3 * MIB
 KEPT_PAIRS = 500
+# Deleted keys take memory too. With the default of 7 days, KMIP's would accumulate for most of the run.
+KEEP_DELETED_SECONDS = max(1, SECONDS // 12)
 P256 = bytes.fromhex("06082a8648ce3d030107")
 CBC = PyKCS11.Mechanism(PyKCS11.CKM_AES_CBC, bytes(16))
 ECDSA = PyKCS11.Mechanism(PyKCS11.CKM_ECDSA)
@@ -195,6 +197,7 @@ servers = [Server(*options, env={"STRONGROOM_AUDIT_BYTES_MAX": str(AUDIT_BYTES_M
 strongroom("init", *servers, "--dir", "prod", *INIT, "--kms", "--kmip")
 strongroom("kmip", "client", "add", "db", "--may-fetch", "--out", "db", "--dir", "prod", *KIT)
 access = json.loads(strongroom("kms", "access-key", "create", "--user", "admin", "--rights", "full", "--dir", "prod", *KIT))
+cli("prod", ADMIN_PIN, "cluster", "deletion-policy", "set", "--keep", f"{KEEP_DELETED_SECONDS}s")
 assert_healthy("prod", servers)
 watched = server_processes()
 assert len(watched) == 12, watched

@@ -210,3 +210,25 @@ fn a_local_cloudhsm_is_activated_with_nothing_but_a_folder() {
 fn listed<'a>(users: &'a Value, name: &str) -> Option<&'a Value> {
     users["users"].as_array().expect("users").iter().find(|user| user["username"] == *name)
 }
+
+#[test]
+fn failed_logins_retain_no_hash_memory() {
+    const HASH_BYTES: u64 = 19 << 20;
+    let region = Region::up("cli-hash-memory");
+    let memory_bytes = || region.status()["hsms"][0]["memory-bytes"].as_u64().unwrap();
+    let before = memory_bytes();
+    let stranger = User::new("nobody", "crypto-user", "wrong-password");
+    // Connections that are open at once use different arenas of the allocator.
+    std::thread::scope(|scope| {
+        for _ in 0..16 {
+            scope.spawn(|| {
+                for _ in 0..2 {
+                    let refused = refusal(&single(&region, &stranger, "key list").output());
+                    assert!(refused.contains(message("WRONG_PASSWORD")), "{refused}");
+                }
+            });
+        }
+    });
+    let after = memory_bytes();
+    assert!(after < before + HASH_BYTES / 2, "{before} bytes before, {after} after");
+}

@@ -22,11 +22,12 @@ const READABLE: [&str; 4] = ["/dev/urandom", "/dev/null", "/proc/self/statm", "/
 /// and some.
 const DESCRIPTORS: u64 = 4096;
 
-/// Sets the umask and the descriptor limit, forbids core dumps, and keeps panic messages out of the log.
+/// Sets the umask and the limits of descriptors and allocator, forbids core dumps, and keeps panic messages out of the log.
 pub(crate) fn harden() -> Result<(), Error> {
     umask(Mode::from_raw_mode(0o077));
     memory::harden_process().map_err(Error::io("cannot harden the process"))?;
     raise_descriptor_limit(DESCRIPTORS);
+    memory::limit_retained_heap(std::thread::available_parallelism().map_or(1, usize::from));
     super::panics::record_panics();
     Ok(())
 }
