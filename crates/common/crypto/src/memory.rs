@@ -123,14 +123,18 @@ fn lock_heap(limit_bytes: u64) -> Option<()> {
 /// Bounds the free memory that glibc's allocator retains. Call it before the first thread starts.
 ///
 /// By default there are eight arenas for each core, and once a block of up to 32 MiB was freed, blocks of that size come
-/// from the arenas. A locked arena never shrinks, so each would in time keep the memory of a password hash or a backup.
-pub fn limit_retained_heap(cores: usize) {
-    /// Above the buffers of the largest request, which would lose a third of its speed to page faults.
+/// from the arenas. Each would in time keep the memory of a password hash. Smaller buffers, such as a backup's, still stay in
+/// each arena that has had them, because the kernel does not discard locked pages. So there are fewer arenas.
+pub fn limit_retained_heap() {
+    /// Above the buffers for a client's 1 MiB of data, which would lose a third of its speed to page faults.
     const MMAP_THRESHOLD_BYTES: libc::c_int = 4 << 20;
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let arenas = libc::c_int::try_from(2 * cores).unwrap_or(libc::c_int::MAX);
     // SAFETY: the settings are integers.
     unsafe {
-        libc::mallopt(libc::M_ARENA_MAX, arenas);
+        if std::env::var_os("MALLOC_ARENA_MAX").is_none() {
+            libc::mallopt(libc::M_ARENA_MAX, arenas);
+        }
         libc::mallopt(libc::M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES);
         // glibc's own ratio, which it no longer maintains once the other threshold is set.
         libc::mallopt(libc::M_TRIM_THRESHOLD, 2 * MMAP_THRESHOLD_BYTES);

@@ -68,6 +68,7 @@ impl GatewayProcess {
     pub(super) fn new(kind: GatewayKind, region: Option<Region>, kit: &KitOptions) -> Result<Self> {
         let is_memory_locked = strongroom_crypto::memory::protect_plaintext()
             .map_err(Error::io("cannot protect this process's memory"))?;
+        strongroom_crypto::memory::limit_retained_heap();
         strongroom_hsm::raise_descriptor_limit(DESCRIPTORS);
         let target = region
             .map(|region| {

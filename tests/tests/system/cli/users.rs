@@ -217,6 +217,7 @@ fn failed_logins_retain_no_hash_memory() {
     let region = Region::up("cli-hash-memory");
     let memory_bytes = || region.status()["hsms"][0]["memory-bytes"].as_u64().unwrap();
     let before = memory_bytes();
+    assert!(before > 0);
     let stranger = User::new("nobody", "crypto-user", "wrong-password");
     // Connections that are open at once use different arenas of the allocator.
     std::thread::scope(|scope| {

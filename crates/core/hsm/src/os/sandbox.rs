@@ -27,7 +27,7 @@ pub(crate) fn harden() -> Result<(), Error> {
     umask(Mode::from_raw_mode(0o077));
     memory::harden_process().map_err(Error::io("cannot harden the process"))?;
     raise_descriptor_limit(DESCRIPTORS);
-    memory::limit_retained_heap(std::thread::available_parallelism().map_or(1, usize::from));
+    memory::limit_retained_heap();
     super::panics::record_panics();
     Ok(())
 }
