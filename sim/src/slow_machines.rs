@@ -99,7 +99,7 @@ pub async fn lose_leader(world: &Arc<World>) {
     }
 }
 
-/// One slow sync of a fast disk costs no election. A disk that hangs does.
+/// A fast disk that turns slow costs no election. A disk that hangs does.
 pub async fn stall_leaders_disk(world: &Arc<World>) {
     sleep(Duration::from_secs(4)).await;
     let Some(leader) = current_leader(world) else { return };

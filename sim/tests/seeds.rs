@@ -220,6 +220,8 @@ fn slow_machines_elect_and_keep_a_leader() {
 
 #[test]
 fn leader_is_replaced_only_if_its_disk_hangs() {
+    // In this seed, the first slow write of the log waits behind another.
+    holds("stalled-disk", 28..29);
     holds("stalled-disk", 1..4);
     holds("stalled-far", 1..4);
 }

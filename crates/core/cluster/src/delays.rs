@@ -62,6 +62,8 @@ pub(crate) struct DelayTracker(Mutex<DelayState>);
 struct DelayState {
     /// The start of the write that Raft is waiting for.
     writing_since: Option<Instant>,
+    /// How long that write waited behind another transaction.
+    queued_for: Option<Duration>,
     /// The slowest writes of the previous window and of the current one. Only a write begins a window, so an idle
     /// node remembers its disk.
     slowest_writes: [Duration; 2],
@@ -79,7 +81,8 @@ impl DelayState {
     }
 
     fn is_stalled(&self) -> bool {
-        let limit = STALL_MIN + STALL_WRITES * self.slowest_write();
+        let limit =
+            STALL_MIN + STALL_WRITES * self.slowest_write() + self.queued_for.unwrap_or_default();
         self.writing_since.is_some_and(|since| since.elapsed() > limit)
     }
 
@@ -103,12 +106,22 @@ impl DelayTracker {
         let written = write.await;
         let mut state = lock(&self.0);
         state.writing_since = None;
+        state.queued_for = None;
         if state.window_start.is_none_or(|window| window.elapsed() >= WINDOW) {
             state.slowest_writes = [state.slowest_writes[1], Duration::ZERO];
             state.window_start = Some(Instant::now());
         }
         state.slowest_writes[1] = state.slowest_writes[1].max(start.elapsed().min(WRITE_MAX));
         written
+    }
+
+    /// The disk has finished a transaction, so a write that waited behind it starts only now. A stalled write stays
+    /// stalled.
+    pub(crate) fn transaction_finished(&self) {
+        let mut state = lock(&self.0);
+        if state.queued_for.is_none() && !state.is_stalled() {
+            state.queued_for = state.writing_since.map(|since| since.elapsed());
+        }
     }
 
     /// Whether Raft is waiting for the disk. Its metrics are out of date then.
@@ -208,6 +221,28 @@ mod tests {
         assert!(!stalls(ms(2_500)).await);
         assert!(stalls(ms(60_000)).await);
         assert_eq!(delays.worst().write, WRITE_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn wait_behind_one_slow_transaction_is_no_stall() {
+        let cases: [(&[u64], u64, bool); 4] = [
+            (&[500], 500, false),
+            (&[500], 800, true),
+            (&[800], 0, true),
+            (&[500, 500], 500, true),
+        ];
+        for (earlier, own, is_stalled) in cases {
+            let delays = DelayTracker::default();
+            let write = async {
+                for took in earlier {
+                    sleep(ms(*took)).await;
+                    delays.transaction_finished();
+                }
+                sleep(ms(own)).await;
+                delays.is_stalled()
+            };
+            assert_eq!(delays.time_write(write).await, is_stalled, "{earlier:?}, {own}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -125,7 +125,8 @@ impl Node {
         };
         let overlay = Arc::new(WriteOverlay::default());
         let storage =
-            Arc::new(Storage::start(disk, options.storage, overlay.clone(), fatal.clone())?);
+            Storage::start(disk, options.storage, delays.clone(), overlay.clone(), fatal.clone());
+        let storage = Arc::new(storage?);
         let log = log(storage.clone());
         let shared = Arc::new(NodeShared {
             node,

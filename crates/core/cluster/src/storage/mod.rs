@@ -23,6 +23,7 @@ use tokio::sync::oneshot;
 
 pub(crate) use self::transaction::DiskJob;
 use self::worker::DiskWorker;
+use crate::delays::DelayTracker;
 use crate::disk::{Disk, SpooledSnapshot};
 use crate::options::StorageExecutor;
 use crate::overlay::WriteOverlay;
@@ -107,10 +108,11 @@ impl Storage {
     pub(crate) fn start(
         disk: Box<dyn Disk>,
         executor: StorageExecutor,
+        delays: Arc<DelayTracker>,
         overlay: Arc<WriteOverlay>,
         fatal: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Result<Self, Error> {
-        let owner = Arc::new(DiskWorker::new(&*disk, overlay, fatal));
+        let owner = Arc::new(DiskWorker::new(&*disk, delays, overlay, fatal));
         let running = owner.clone();
         let thread = match executor {
             StorageExecutor::Thread => {

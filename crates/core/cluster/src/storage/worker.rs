@@ -14,6 +14,7 @@ use super::queue::{NextAction, WriteQueue};
 use super::transaction::{DiskJob, Transaction};
 use super::write_times::WriteTimes;
 use super::{DurablePositions, IncomingSnapshot};
+use crate::delays::DelayTracker;
 use crate::disk::Disk;
 use crate::options::DiskLatency;
 use crate::overlay::WriteOverlay;
@@ -36,6 +37,7 @@ pub(super) struct DiskWorker {
     /// The last entry that was appended since the start, once it is on disk.
     pub(super) kept: Mutex<Option<LogId>>,
     pub(super) write_times: Mutex<WriteTimes>,
+    delays: Arc<DelayTracker>,
     overlay: Arc<WriteOverlay>,
     fatal: Arc<dyn Fn(&Error) + Send + Sync>,
 }
@@ -43,6 +45,7 @@ pub(super) struct DiskWorker {
 impl DiskWorker {
     pub(super) fn new(
         disk: &dyn Disk,
+        delays: Arc<DelayTracker>,
         overlay: Arc<WriteOverlay>,
         fatal: Arc<dyn Fn(&Error) + Send + Sync>,
     ) -> Self {
@@ -58,6 +61,7 @@ impl DiskWorker {
             durable: Mutex::new(DurablePositions::of(disk)),
             kept: Mutex::default(),
             write_times: Mutex::default(),
+            delays,
             overlay,
             fatal,
         }
@@ -177,6 +181,7 @@ impl DiskWorker {
             let committed = disk.commit(batch);
             lock(&self.write_times).end(std::time::Instant::now());
             committed?;
+            self.delays.transaction_finished();
             self.transactions.fetch_add(1, Ordering::Relaxed);
             let uses: u64 = batch.uses.iter().map(|block| uses::count(&block.body)).sum();
             self.uses_kept.fetch_add(uses, Ordering::AcqRel);
