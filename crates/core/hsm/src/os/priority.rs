@@ -1,15 +1,22 @@
 //! Runs an engine's slow work on threads of low priority, so that it does not delay signatures.
 
+use std::sync::LazyLock;
+
 use strongroom_engine::LowPriority;
 
 /// The nice value of slow work, relative to signatures. Under full load it gets about a tenth of a signing thread's time:
 /// it costs the others little, and still ends.
 const NICE: i32 = 10;
 
+/// The cores that this process may use. Read it before confinement, which hides a container's quota.
+pub(crate) static CORES: LazyLock<u32> = LazyLock::new(|| {
+    std::thread::available_parallelism()
+        .map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(u32::MAX))
+});
+
 /// Slow work leaves one core to other requests, if there are several.
 pub(crate) fn low_priority() -> LowPriority {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    LowPriority { run, concurrency: (cores - 1).max(1) }
+    LowPriority { run, concurrency: (*CORES as usize - 1).max(1) }
 }
 
 /// Runs `work` on a thread of its own, because a thread cannot raise its priority again.

@@ -154,7 +154,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     let marker = config.rollback_marker.as_ref().map(crate::RollbackMarker::folder);
     let folders: Vec<&Path> =
         [Some(&*path), resources.socket_folder(), marker].into_iter().flatten().collect();
-    std::sync::LazyLock::force(&crate::server::clients::CORES);
+    std::sync::LazyLock::force(&crate::os::priority::CORES);
     let if_unlocked = health::unlocked_memory(&secrets.hsm_id, false);
     sandbox::confine(&folders, watched, resources.peer_port());
 

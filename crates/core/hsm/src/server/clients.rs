@@ -1,6 +1,6 @@
 //! Port 2223 and the local socket: passes clients' requests to the engine.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strongroom_engine::{Channel, Engine};
@@ -13,13 +13,8 @@ use strongroom_wire::read_buffer::ReadBuffer;
 use strongroom_wire::write_buffer::WriteBuffer;
 
 use crate::net::request_loop::{MALFORMED_REQUEST, RequestHandler};
+use crate::os::priority::CORES;
 use crate::server::metrics::CounterGuard;
-
-/// The cores that this process may use. Read it before confinement, which hides a container's quota.
-pub(crate) static CORES: LazyLock<u32> = LazyLock::new(|| {
-    std::thread::available_parallelism()
-        .map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(u32::MAX))
-});
 
 /// One client connection's handler.
 pub(crate) struct ClientService {
