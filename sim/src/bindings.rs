@@ -14,7 +14,7 @@ use crate::credentials::{Credential, TokenIssuer};
 use crate::history::{Timestamp, moments};
 use crate::lockstep::pass;
 use crate::network::MachineId;
-use crate::workload::{BEHIND_MS_MAX, CUT_OFF_SECONDS, KeyPool, encrypt_zeros, password};
+use crate::workload::{BEHIND_MS_MAX, KeyPool, encrypt_zeros, password};
 use crate::world::World;
 
 const MAX_AGE_MS: u64 = 2_000;
@@ -276,7 +276,7 @@ enum ProofPurpose {
 
 /// The HSM that answered had applied all changes that were acknowledged before this.
 fn oldest_state(called: &CallResult) -> Timestamp {
-    let policy_ms = if called.stale { CUT_OFF_SECONDS * 1000 } else { 0 };
+    let policy_ms = if called.stale { called.policy_age_ms() } else { 0 };
     called.last_sent().saturating_sub(moments(BEHIND_MS_MAX + policy_ms))
 }
 

@@ -22,10 +22,11 @@ use strongroom_wire::message::{
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::history::Timestamp;
+use crate::history::{Timestamp, moments};
 use crate::lockstep::{block_on, pass};
 use crate::network::{DeliveryError, MachineId};
 use crate::random::SeededRng;
+use crate::workload::CUT_OFF_SECONDS;
 use crate::world::{ClientConnection, HsmResponse, World};
 
 /// A client gives a request up after this long without any HSM that serves it.
@@ -60,10 +61,21 @@ pub struct CallResult {
     /// As in [`HsmResponse`].
     pub stale: bool,
     /// As in [`HsmResponse`].
+    pub started_ms: u64,
+    /// As in [`HsmResponse`].
     pub applied: Range<u64>,
 }
 
 impl CallResult {
+    /// The age that the cut-off policy allows a stale HSM's state. A restarted HSM does not know how long it was down,
+    /// so for the policy's time its state may be as old as the run.
+    #[must_use]
+    pub fn policy_age_ms(&self) -> u64 {
+        let policy_ms = CUT_OFF_SECONDS * 1000;
+        let expires_ms = self.started_ms + policy_ms;
+        if self.last_sent() < moments(expires_ms) { expires_ms } else { policy_ms }
+    }
+
     /// The status of the answer.
     #[must_use]
     pub fn status(&self) -> Option<u64> {
@@ -185,6 +197,7 @@ impl Client {
             reply: None,
             cut_off: false,
             stale: false,
+            started_ms: 0,
             applied: 0..0,
         };
         let mut retry_state = RetryState::new(TIMEOUT, RetryMode::Standard);
@@ -224,6 +237,7 @@ impl Client {
                             self.current = Some(key);
                             called.cut_off = answer.cut_off;
                             called.stale = answer.stale;
+                            called.started_ms = answer.started_ms;
                             called.applied = answer.applied;
                             self.took(&answer.reply);
                             called.reply = Some(answer.reply);

@@ -68,6 +68,8 @@ pub struct HsmProcess {
     pub engine: Option<Arc<Engine>>,
     /// The number of this process on its machine.
     pub life: u64,
+    /// When it started, in milliseconds of the run.
+    pub started_ms: u64,
 }
 
 /// A machine that is an HSM.
@@ -283,7 +285,9 @@ impl Hsm {
             Err(error) => panic!("the node of {} does not open: {error}", self.machine),
         };
         let engine = (!self.witness).then(|| self.engine(world, &node, clock));
-        let running = HsmProcess { node: Arc::clone(&node), engine: engine.clone(), life };
+        let started_ms = world.trace.now_ms();
+        let running =
+            HsmProcess { node: Arc::clone(&node), engine: engine.clone(), life, started_ms };
         self.lock().running = Some(running);
         world.network.listen(self.machine, Arc::new(NodeHost(Arc::clone(&node))));
         world.trace.note(format_args!("{} starts", self.machine));

@@ -340,7 +340,7 @@ impl KeyUser {
         let missed = matches!(operation, KeyOperation::Missing | KeyOperation::Found(0));
         // An HSM that is catching up asks the majority before it reports a miss.
         let behind_ms = match (if missed { called.cut_off } else { called.stale }, missed) {
-            (true, _) => BEHIND_MS_MAX + CUT_OFF_SECONDS * 1000,
+            (true, _) => BEHIND_MS_MAX + called.policy_age_ms(),
             (false, true) => 0,
             (false, false) => BEHIND_MS_MAX,
         };

@@ -48,6 +48,8 @@ pub struct HsmResponse {
     pub cut_off: bool,
     /// Whether it was cut off, or knew that it had not caught up since.
     pub stale: bool,
+    /// When its process started, in milliseconds of the run.
+    pub started_ms: u64,
     /// The last entry that it had applied before the request, and after it.
     pub applied: Range<u64>,
 }
@@ -224,6 +226,7 @@ impl World {
         let channel = Channel { binding, local: false, peer: format!("c{from}"), anchor: None };
         let (requests, mut letters) = mpsc::unbounded_channel::<QueuedRequest>();
         let (engine, node, mutant) = (running.engine?, running.node, self.mutant());
+        let started_ms = running.started_ms;
         tokio::spawn(async move {
             let serve = move || {
                 let mut connection = engine.connect(channel);
@@ -242,7 +245,7 @@ impl World {
                     let stale = was_stale || cut_off;
                     let applied = applied_before..node.state().read().applied().0;
                     // A client that is gone needs no answer.
-                    let _ = answer.send(HsmResponse { reply, cut_off, stale, applied });
+                    let _ = answer.send(HsmResponse { reply, cut_off, stale, started_ms, applied });
                 }
             };
             lockstep::run("connection", serve).await;
