@@ -17,6 +17,7 @@ use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
 use crate::audit::recording;
 use crate::audit::refusals::ChangeAttempt;
 use crate::audit::uses::UseBuffer;
+use crate::auth::cut_off_logins::MergeWait;
 use crate::auth::ticket::LoginClaim;
 use crate::cluster::governance::UNKNOWN_TOPOLOGY;
 use crate::engine::Engine;
@@ -507,7 +508,7 @@ impl Connection {
             && self.engine.partition_logins.login(login).is_some()
         {
             // The cluster has to know the login first.
-            self.engine.merge_partition_logins()?;
+            self.engine.merge_partition_logins(MergeWait::Login(login))?;
         }
         let entry = Entry {
             time_ms: (self.engine.clock)(),

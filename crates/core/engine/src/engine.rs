@@ -12,7 +12,7 @@ use strongroom_vault::{
 use crate::audit::last_use::LastUseTracker;
 use crate::audit::refusals::RefusalLimiter;
 use crate::audit::uses::{UseBuffers, UseLog};
-use crate::auth::cut_off_logins::PartitionLogins;
+use crate::auth::cut_off_logins::{MergeWait, PartitionLogins};
 use crate::auth::password::PasswordHasher;
 use crate::auth::password_cache::PasswordCache;
 use crate::auth::ticket::TicketIssuer;
@@ -242,7 +242,7 @@ impl Engine {
         self.uses.lower_allowance();
         self.uses.drain();
         let connected = !self.is_cut_off();
-        if connected && let Err(error) = self.merge_partition_logins() {
+        if connected && let Err(error) = self.merge_partition_logins(MergeWait::Nothing) {
             tracing::warn!(
                 "cannot report the logins made while this HSM was cut off; will retry: {error}"
             );

@@ -7,6 +7,7 @@
 //!
 //! Such a login never survives a restart, but the count always does.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -42,13 +43,30 @@ pub(crate) struct PartitionLogin {
     pub(crate) verified: Option<VerifiedBinding>,
 }
 
+/// Whether the cluster may know a login.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Adoption {
+    NotProposed,
+    Proposed,
+}
+
+/// What a caller waits for if another thread is merging already. That takes a commit for each login.
+#[derive(Clone, Copy)]
+pub(crate) enum MergeWait {
+    Nothing,
+    Failures,
+    Login(LoginId),
+}
+
 /// The logins and failures from a cut-off.
 pub(crate) struct PartitionLogins {
     /// Without them nobody logs in here while it is cut off.
     counters: Option<Arc<dyn LocalCounters>>,
     failures: Mutex<BTreeMap<UserId, (u64, u32)>>,
-    logins: Mutex<HashMap<LoginId, PartitionLogin>>,
-    /// Whether there is anything to settle: read by every login.
+    logins: Mutex<HashMap<LoginId, (PartitionLogin, Adoption)>>,
+    /// The login whose adoption awaits its answer.
+    adopting: Mutex<Option<LoginId>>,
+    /// Whether there is anything to settle: read by every login. It stays set during a merge.
     unsettled: AtomicBool,
     settling: AtomicBool,
     settled: WaitCondition,
@@ -75,6 +93,7 @@ impl PartitionLogins {
             counters,
             failures: Mutex::new(failures),
             logins: Mutex::default(),
+            adopting: Mutex::default(),
             unsettled,
             settling: AtomicBool::new(false),
             settled: WaitCondition::new(),
@@ -86,12 +105,53 @@ impl PartitionLogins {
         if !id.began_cut_off() {
             return None;
         }
-        lock(&self.logins).get(&id).copied()
+        lock(&self.logins).get(&id).map(|(login, _)| *login)
     }
 
-    /// Ends a login that the cluster does not know yet. Returns whether it found one.
+    /// Forgets a login. Returns true if that has ended it; otherwise the caller closes it in the cluster.
     pub(crate) fn end(&self, id: LoginId) -> bool {
-        id.began_cut_off() && lock(&self.logins).remove(&id).is_some()
+        if !id.began_cut_off() {
+            return false;
+        }
+        let adoption = lock(&self.logins).remove(&id).map(|(_, adoption)| adoption);
+        // An adoption that is on its way must reach the log first, or it would open the login again. If it comes even
+        // later, the periodic search for ended logins closes it.
+        self.settled.wait(MERGE_TIMEOUT, || *lock(&self.adopting) != Some(id));
+        adoption == Some(Adoption::NotProposed)
+    }
+
+    /// Returns false if the client has logged out.
+    fn begin_adoption(&self, id: LoginId) -> bool {
+        let mut logins = lock(&self.logins);
+        let Some((_, adoption)) = logins.get_mut(&id) else { return false };
+        *adoption = Adoption::Proposed;
+        *lock(&self.adopting) = Some(id);
+        true
+    }
+
+    /// The cluster has adopted or refused the login.
+    fn finish_adoption(&self, id: LoginId) {
+        lock(&self.logins).remove(&id);
+        *lock(&self.adopting) = None;
+        self.settled.notify();
+    }
+
+    /// Takes the right to merge. `None` if another thread has it, and has merged what the caller waits for.
+    fn begin_merge(&self, wait: MergeWait) -> Result<Option<MergeGuard<'_>>, Error> {
+        let is_taken = Cell::new(false);
+        let is_ready = || {
+            is_taken.set(!self.settling.swap(true, Ordering::AcqRel));
+            is_taken.get()
+                || match wait {
+                    MergeWait::Nothing => true,
+                    MergeWait::Failures => lock(&self.failures).is_empty(),
+                    MergeWait::Login(id) => self.login(id).is_none(),
+                }
+        };
+        if !self.settled.wait(MERGE_TIMEOUT, is_ready) {
+            return Err(Error::Behind);
+        }
+        Ok(is_taken.get().then(|| MergeGuard(self)))
     }
 
     /// As [`State::principal`], with the logins that began here.
@@ -137,7 +197,7 @@ impl PartitionLogins {
                 "too many logins while this HSM is cut off from the majority: use another HSM"
             );
         }
-        logins.insert(id, login);
+        logins.insert(id, (login, Adoption::NotProposed));
         self.unsettled.store(true, Ordering::Release);
         Ok(id)
     }
@@ -176,6 +236,11 @@ struct MergeGuard<'a>(&'a PartitionLogins);
 
 impl Drop for MergeGuard<'_> {
     fn drop(&mut self) {
+        {
+            let (failures, logins) = (lock(&self.0.failures), lock(&self.0.logins));
+            self.0.unsettled.store(!failures.is_empty() || !logins.is_empty(), Ordering::Release);
+        }
+        *lock(&self.0.adopting) = None;
         self.0.settling.store(false, Ordering::Release);
         self.0.settled.notify();
     }
@@ -186,7 +251,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Error::CutOff`] if it is still cut off, or a proposal's error.
-    pub(crate) fn merge_partition_logins(&self) -> Result<(), Error> {
+    pub(crate) fn merge_partition_logins(&self, wait: MergeWait) -> Result<(), Error> {
         let partition_logins = &self.partition_logins;
         if !partition_logins.unsettled.load(Ordering::Acquire) {
             return Ok(());
@@ -194,20 +259,8 @@ impl Engine {
         if self.is_cut_off() {
             return Err(self.no_change());
         }
-        let take = || !partition_logins.settling.swap(true, Ordering::AcqRel);
-        if !partition_logins.settled.wait(MERGE_TIMEOUT, take) {
-            return Err(Error::Behind);
-        }
-        let _settling = MergeGuard(partition_logins);
-        // Anything added from here on is settled the next time.
-        if !partition_logins.unsettled.swap(false, Ordering::AcqRel) {
-            return Ok(());
-        }
-        let settled = self.merge_all_logins();
-        if settled.is_err() {
-            partition_logins.unsettled.store(true, Ordering::Release);
-        }
-        settled
+        let Some(_guard) = partition_logins.begin_merge(wait)? else { return Ok(()) };
+        self.merge_all_logins()
     }
 
     fn merge_all_logins(&self) -> Result<(), Error> {
@@ -220,12 +273,16 @@ impl Engine {
         if !failures.is_empty() {
             self.propose_own(Command::MergeFailures { failures: failures.clone() })?;
             self.partition_logins.subtract(&failures)?;
+            self.partition_logins.settled.notify();
         }
         let mut logins: Vec<_> =
-            lock(&self.partition_logins.logins).iter().map(|(id, login)| (*id, *login)).collect();
+            lock(&self.partition_logins.logins).iter().map(|(id, entry)| (*id, entry.0)).collect();
         // The ids are random, and the simulation needs an order that it can repeat.
         logins.sort_by_key(|(_, login)| login.verified.map(|it| (it.time_ms, it.binding)));
         for (id, PartitionLogin { user, epoch, client_key, verified }) in logins {
+            if !self.partition_logins.begin_adoption(id) {
+                continue;
+            }
             let adopt = match verified {
                 Some(verified) => {
                     // This HSM has recorded the token's subject at the login.
@@ -246,7 +303,7 @@ impl Engine {
                 }
                 Err(error) => return Err(error),
             }
-            self.partition_logins.end(id);
+            self.partition_logins.finish_adoption(id);
         }
         Ok(())
     }

@@ -15,6 +15,7 @@ use strongroom_vault::{Actor, Command, LoginId, Outcome, Phase, Role, State, Use
 use strongroom_wire::limits;
 use strongroom_wire::message::{self, ChildTicket, Login, LoginReply, MfaProof};
 
+use crate::auth::cut_off_logins::MergeWait;
 use crate::auth::password::{HashPermit, PasswordHasher, PasswordMatch};
 use crate::auth::ticket::{ChildKey, LoginClaim};
 use crate::connection::Connection;
@@ -173,7 +174,7 @@ impl Connection {
         factor: Option<(&MfaProof, &[u8; 32])>,
     ) -> Result<(ProvenUser, HashPermit<'a>), Error> {
         // Failures that were counted here while this HSM was cut off count.
-        engine.merge_partition_logins()?;
+        engine.merge_partition_logins(MergeWait::Failures)?;
         engine.retry_refunds()?;
         let (permit, user) = self.charge(&engine.passwords, name, role)?;
         let matched = self.check_factors(&permit, user.as_ref(), password, factor)?;

@@ -26,6 +26,10 @@ pub(crate) struct Follower {
     barriers: AtomicU64,
     /// Proposals of `RefundCharge` time out.
     pub(crate) loses_refunds: AtomicBool,
+    /// Runs before the next proposal reaches the leader.
+    pub(crate) before_proposal: Mutex<Option<Box<dyn FnOnce() + Send>>>,
+    /// The next proposal is committed, but times out.
+    pub(crate) loses_answer: AtomicBool,
 }
 
 impl Follower {
@@ -70,7 +74,14 @@ impl Replicator for Follower {
         {
             return Err(ReplicationError::NoQuorum);
         }
+        let hook = self.before_proposal.lock().unwrap().take();
+        if let Some(hook) = hook {
+            hook();
+        }
         let committed = self.leader.propose(entry)?;
+        if self.loses_answer.swap(false, Ordering::Relaxed) {
+            return Err(ReplicationError::NoQuorum);
+        }
         self.catch_up();
         Ok(committed)
     }
@@ -177,6 +188,8 @@ pub(crate) fn follower(hsm: &Hsm, counters: Option<&Arc<Counters>>) -> (Hsm, Arc
         catching_up_for: Mutex::default(),
         barriers: AtomicU64::new(0),
         loses_refunds: AtomicBool::new(false),
+        before_proposal: Mutex::default(),
+        loses_answer: AtomicBool::new(false),
     });
     follower.catch_up();
     (restarted(hsm, &follower, counters), follower)

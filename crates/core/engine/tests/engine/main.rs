@@ -14,6 +14,7 @@ mod compatibility;
 mod concurrency;
 mod copies;
 mod cut_off;
+mod cut_off_merge;
 mod follower;
 mod keys;
 mod last_use;

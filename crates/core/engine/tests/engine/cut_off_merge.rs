@@ -1,0 +1,108 @@
+//! Requests that arrive while a reconnected HSM reports its logins and failed logins to the cluster.
+
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use cryptoki_sys::CKR_PIN_LOCKED;
+use strongroom_vault::limits::LOGIN_FAILURES_MAX;
+use strongroom_vault::wait::{Scheduler, schedule_by};
+use strongroom_wire::message::Role;
+
+use crate::follower::*;
+use crate::support::*;
+
+/// Resumes the paused merge when its thread first has to wait, or when it is dropped.
+struct ResumeOnWait(mpsc::Sender<()>);
+
+impl Scheduler for ResumeOnWait {
+    fn wait(&self, timeout: Duration, ready: &dyn Fn() -> bool) -> bool {
+        let _ = self.0.send(());
+        let start = Instant::now();
+        while start.elapsed() < timeout {
+            if ready() {
+                return true;
+            }
+            std::thread::yield_now();
+        }
+        false
+    }
+}
+
+/// A leader, and a follower that is cut off from it.
+fn partitioned() -> (Hsm, Hsm, Arc<Follower>) {
+    let leader = Hsm::active();
+    let (other, link) = follower(&leader, Some(&Arc::new(Counters::default())));
+    link.cut_off_for(Some(5));
+    (leader, other, link)
+}
+
+fn log_in(hsm: &Hsm) -> Client {
+    let mut alice = hsm.client();
+    alice.log_in("alice", Role::CryptoUser, PASSWORD).unwrap();
+    alice
+}
+
+/// Reconnects the follower, and starts `request` before the merge's first proposal reaches the leader.
+fn during_merge(hsm: &Hsm, link: &Follower, request: impl FnOnce() + Send) {
+    let ((pause, paused), (resume, resumed)) = (mpsc::channel(), mpsc::channel());
+    *link.before_proposal.lock().unwrap() = Some(Box::new(move || {
+        pause.send(()).unwrap();
+        let _ = resumed.recv();
+    }));
+    link.cut_off_for(None);
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            paused.recv().unwrap();
+            schedule_by(Some(Rc::new(ResumeOnWait(resume))));
+            request();
+        });
+        hsm.engine.housekeeping();
+        // If nothing was proposed, this makes the other thread fail instead of hang.
+        link.before_proposal.lock().unwrap().take();
+    });
+}
+
+#[test]
+fn logout_during_adoption_ends_the_login_everywhere() {
+    let (leader, other, link) = partitioned();
+    // Otherwise the search for ended logins, which is due once a minute, could hide the fault.
+    other.engine.housekeeping();
+    let (before, mut alice) = (leader.memory.shared_logins(), log_in(&other));
+    during_merge(&other, &link, || alice.done(logout()));
+    assert_eq!(leader.memory.shared_logins(), before);
+}
+
+#[test]
+fn logout_after_unanswered_adoption_ends_the_login_everywhere() {
+    let (leader, other, link) = partitioned();
+    let (before, mut alice) = (leader.memory.shared_logins(), log_in(&other));
+    link.cut_off_for(None);
+    link.loses_answer.store(true, Ordering::Relaxed);
+    other.engine.housekeeping();
+    assert_eq!(leader.memory.shared_logins(), before + 1);
+    alice.done(logout());
+    assert_eq!(leader.memory.shared_logins(), before);
+    other.engine.housekeeping();
+    assert_eq!(leader.memory.shared_logins(), before);
+}
+
+#[test]
+fn change_during_adoption_succeeds() {
+    let (_leader, other, link) = partitioned();
+    let mut alice = log_in(&other);
+    during_merge(&other, &link, || {
+        alice.object(aes(&[]));
+    });
+}
+
+#[test]
+fn login_during_merge_counts_the_local_failures() {
+    let (_leader, other, link) = partitioned();
+    let guess = || other.client().log_in("alice", Role::CryptoUser, b"wrong password").unwrap_err();
+    for _ in 0..LOGIN_FAILURES_MAX {
+        guess();
+    }
+    during_merge(&other, &link, || assert_eq!(guess().status, CKR_PIN_LOCKED));
+}
