@@ -284,6 +284,29 @@ fn an_hsm_whose_log_is_full_serves_nobody_until_what_was_exported_is_taken_away(
 }
 
 #[test]
+fn prune_takes_consecutive_files_and_deletes_nothing_if_one_is_missing() {
+    let region = Region::up("audit-parts");
+    let archive = region.scratch.file("archive");
+    for label in ["one", "two", "three"] {
+        key(&region, label);
+        audit(&region, "export").arg("--archive").arg(&archive).ok();
+    }
+    let found = program("find").arg(&archive).args(["-name", "*.audit"]).text();
+    let mut files: Vec<_> = found.lines().collect();
+    files.sort_unstable();
+    assert_eq!(files.len(), 3, "{files:?}");
+    let first = || status(&region)[0]["first"].as_u64().expect("a number");
+
+    let output = audit(&region, "prune").args([files[0], files[2]]).fails();
+    assert!(output.contains("continues an earlier one"), "{output}");
+    assert_eq!(first(), 1);
+    for _ in 0..2 {
+        audit(&region, "prune").args(&files).ok();
+    }
+    assert!(files[2].contains(&format!("_{:012}_", first() - 1)), "{files:?}");
+}
+
+#[test]
 fn a_program_is_told_why_its_hsm_refuses() {
     let region = Region::up("audit-told");
     let mut process = with_a_full_log(&region, 0);

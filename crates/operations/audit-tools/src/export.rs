@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-use strongroom_audit::{RecordKind, TrustAnchors};
+use strongroom_audit::{RecordKind, TrustAnchors, VerifyReport};
 use strongroom_provisioner::directory::create_private_dir;
 use strongroom_provisioner::{Error, Progress, Result};
 use strongroom_wire::message::{AuditStatusReply, PruneAudit};
@@ -105,7 +105,7 @@ fn create(path: &Path) -> Result<BufWriter<File>> {
     Ok(BufWriter::new(options.open(path).map_err(Error::file(path))?))
 }
 
-/// Verifies the files, then prunes their records from the HSMs.
+/// Verifies all files, then prunes their records from the HSMs. A file may continue one that is named before it.
 ///
 /// # Errors
 /// If a file does not verify, or its HSM refuses.
@@ -115,9 +115,17 @@ pub fn prune(
     files: &[PathBuf],
     progress: &Progress,
 ) -> Result {
+    let mut reports: Vec<VerifyReport> = Vec::new();
     for path in files {
         let report = verify::verify_part(trust, path, |_| {})?;
-        verify::check_beginning(&report, path)?;
+        let before = report.first.saturating_sub(1);
+        // The HSM deletes all records up to the file's end, so a gap would lose some.
+        if !reports.iter().rev().any(|it| it.reaches(&report.hsm_id, &report.chain_id, before)) {
+            verify::check_beginning(&report, path)?;
+        }
+        reports.push(report);
+    }
+    for (path, report) in files.iter().zip(reports) {
         let last = report.end;
         client.prune_audit(PruneAudit {
             hsm_id: report.hsm_id.clone(),
