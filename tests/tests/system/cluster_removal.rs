@@ -52,6 +52,29 @@ fn an_hsm_destroys_its_secrets_on_its_provisioners_word_and_on_no_others() {
 }
 
 #[test]
+fn status_names_force_if_a_leaving_hsm_is_zeroised() {
+    let region = Region::cluster("zeroised-leaver", 3);
+    for (verb, successor, count) in [("replace", Some("hsm-aaaaaaaaaaa"), 3), ("leave", None, 2)] {
+        region.wait_until_equal();
+        let leaver = (region.leader() + 1) % 3;
+        let id = region.id_of(leaver);
+        region.strongroom("zeroise").arg(&id).ok();
+        // The mark that an interrupted command leaves.
+        let path = region.dir().join("region.json");
+        let mut description: serde_json::Value =
+            serde_json::from_slice(&fs::read(&path).expect("made by up")).expect("JSON");
+        description["hsms"][leaver]["leaving"] =
+            serde_json::json!({ "force": false, "successor": successor });
+        fs::write(&path, description.to_string()).expect("written");
+
+        let output = region.strongroom("status").arg("--ready").fails();
+        assert!(output.contains(&format!("`strongroom {verb} {id} --force")), "{output}");
+        region.strongroom(verb).arg(&id).arg("--force").ok();
+        assert_eq!(region.hsms().len(), count);
+    }
+}
+
+#[test]
 fn zeroise_fails_if_the_secrets_stay_on_disk() {
     let region = Region::up("zeroise-error");
     // Not even root can overwrite a directory.

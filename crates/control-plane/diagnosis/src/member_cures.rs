@@ -2,7 +2,7 @@
 
 use strongroom_description::HsmDescription;
 use strongroom_files::escape::shell_quote;
-use strongroom_planner::{mismatches, with_outdated_membership};
+use strongroom_planner::{is_member, mismatches, with_outdated_membership};
 use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::driver::{DeploymentMode, ServerClient};
@@ -79,11 +79,29 @@ impl MemberState<'_> {
         self.hsm.server.as_ref().is_some_and(|server| server.has_joined)
     }
 
+    /// The end of the advice for an unfinished removal, if the HSM can't confirm that it has destroyed its secrets.
+    fn forced_removal_advice(&self) -> String {
+        let responds =
+            self.status.as_ref().is_ok_and(is_member) && self.state() != Some(HsmState::CutOff);
+        if responds || self.role.is_none() || !self.hsm.leaves_cleanly() {
+            return String::new();
+        }
+        let (name, option) = (self.hsm.name(), self.cluster_dir.dir_option());
+        let name = shell_quote(&name);
+        // `leave` would drop the successor.
+        let has_successor = self.hsm.leaving.as_ref().is_some_and(|it| it.successor.is_some());
+        let verb = if has_successor { "replace" } else { "leave" };
+        format!(". If it is lost or has no data, run `strongroom {verb} {name} --force{option}`")
+    }
+
     fn cure_by_up(&self) -> Option<Problem> {
         let Self { cluster_dir, hsm, .. } = self;
         let (id, option) = (&hsm.hsm_id, cluster_dir.dir_option());
         let unfinished = |kind| {
-            Problem::new(kind, format!("{id} is yet to join or leave: run `strongroom up{option}`"))
+            let forced = self.forced_removal_advice();
+            let message =
+                format!("{id} is yet to join or leave: run `strongroom up{option}`{forced}");
+            Problem::new(kind, message)
         };
         let cause = match self.state() {
             _ if self.is_joining() => return Some(unfinished(ProblemKind::JoinUnfinished)),
@@ -118,10 +136,11 @@ impl MemberState<'_> {
         let command =
             |verb| format!("`strongroom {verb} {}{option}`", shell_quote(&name.to_string()));
         let (add, leave, replace) = (command("add"), command("leave"), command("replace"));
+        let forced = self.forced_removal_advice();
         let (kind, message) = match self.status {
             _ if self.hsm.leaving.is_some() => (
                 ProblemKind::RemovalUnfinished,
-                format!("the removal of {name} is not finished: run {leave}"),
+                format!("the removal of {name} is not finished: run {leave}{forced}"),
             ),
             _ if self.is_joining() || !self.has_joined() => (
                 ProblemKind::JoinUnfinished,
