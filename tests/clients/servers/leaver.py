@@ -127,7 +127,10 @@ with case("status_and_report_name_disks_from_before_the_rotation"):
     first.stop()
     shutil.copytree(first.dir, "earlier-disk")
     first.start()
+    shutil.copytree("prod", "before-replace")
     strongroom("replace", first, "--force", "--dir", "prod", "--kit", "kit2", *OWNER, "--yes")
+    # That copy has not noted the gateways' new password.
+    strongroom("kms", "access-key", "list", "--dir", "before-replace", *kit(2))
     assert not any(f"{first}," in it for it in problems("prod", "earlier-access"))
     first.stop()
     present, first.dir = first.dir, Path("earlier-disk")

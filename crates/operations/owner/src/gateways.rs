@@ -95,13 +95,22 @@ pub fn current_pin(session: &OwnerSession, kind: GatewayKind) -> Result<Zeroizin
         usage!("this cluster has no {} gateways: repeat its `strongroom init` or `restore` with --{option}", option.to_uppercase())
     })?;
     let (_, status) = members::connect_to_leader(owner_dir, &description.hsms)?;
-    if password_generation(&status) != gateways.generation {
+    let generation = password_generation(&status);
+    // Another copy of the directory may have changed the password.
+    let mut servers = ServerClient::all(owner_dir, &description);
+    if generation != gateways.generation && !servers.any(|it| has_password(&it, kind, generation)) {
         return Err(usage!(
             "the gateways' password is due to change: run `strongroom renew{}` first",
             owner_dir.dir_option()
         ));
     }
-    Ok(pin(&session.kit, kind, gateways.generation))
+    Ok(pin(&session.kit, kind, generation))
+}
+
+/// Whether the server's gateway has the password of this generation.
+fn has_password(server: &ServerClient<'_>, kind: GatewayKind, generation: u64) -> bool {
+    let gateways = server.call(&ServerRequest::Describe).map(|it| it.gateways).unwrap_or_default();
+    gateways.iter().any(|it| it.kind == kind && it.generation == generation)
 }
 
 /// The same for a credential with the role `gateways`. A server sends it, and records `command` in the audit log.
@@ -119,9 +128,7 @@ pub fn fetch_pin(
     );
     for server in ServerClient::all(owner_dir, &description) {
         // An outdated password would count towards the lock-out.
-        let gateways =
-            server.call(&ServerRequest::Describe).map(|it| it.gateways).unwrap_or_default();
-        if gateways.iter().any(|it| it.kind == kind && it.generation == generation) {
+        if has_password(&server, kind, generation) {
             match server
                 .open()
                 .and_then(|mut it| it.call(&ServerRequest::GatewayPin(kind, command.to_owned())))
