@@ -36,7 +36,10 @@ fn an_hsm_whose_clock_is_a_day_ahead_is_named() {
         .env("CLOCK_SECONDS", "86400");
     let mut ahead = ahead.into_command().spawn().expect("an HSM");
 
-    region.wait_until("a refusal", |hsms| hsms[2]["refused-by-clients"] == true);
+    // It starts cut off and then catches up. `status` tries no client connection while it catches up.
+    region.wait_until("a refusal", |hsms| {
+        hsms[2]["condition"] == "serving" && hsms[2]["refused-by-clients"] == true
+    });
     let status = region.strongroom("status").fails();
     has(&status, &format!("clients refuse {id}"));
     has(&status, &format!("s behind that of {id}"));
