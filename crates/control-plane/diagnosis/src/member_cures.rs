@@ -2,7 +2,7 @@
 
 use strongroom_description::HsmDescription;
 use strongroom_files::escape::shell_quote;
-use strongroom_planner::{is_member, mismatches, with_outdated_membership};
+use strongroom_planner::{can_give_receipt, mismatches, with_outdated_membership};
 use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::driver::{DeploymentMode, ServerClient};
@@ -81,8 +81,7 @@ impl MemberState<'_> {
 
     /// The end of the advice for an unfinished removal, if the HSM can't confirm that it has destroyed its secrets.
     fn forced_removal_advice(&self) -> String {
-        let responds =
-            self.status.as_ref().is_ok_and(is_member) && self.state() != Some(HsmState::CutOff);
+        let responds = self.status.as_ref().is_ok_and(can_give_receipt);
         if responds || self.role.is_none() || !self.hsm.leaves_cleanly() {
             return String::new();
         }

@@ -50,7 +50,7 @@ pub use history::{FailureKind, History, StepEffect, StepFailure};
 pub use members::with_outdated_membership;
 pub use observation::{
     ClaimedServer, DirectoryState, HsmReport, Observation, ObservedServer, ServerState,
-    UnavailableReason, is_member,
+    UnavailableReason, can_give_receipt, is_member,
 };
 pub use planner::{Condition, Decision, plan};
 pub use refusal::{Refusal, RefusalReason};

@@ -106,6 +106,11 @@ pub fn is_member(status: &StatusReply) -> bool {
     !matches!(status.state(), HsmState::Waiting | HsmState::Retired)
 }
 
+/// Whether it can confirm that it has destroyed its secrets, and so leave without `--force`.
+pub fn can_give_receipt(status: &StatusReply) -> bool {
+    is_member(status) && status.state() != HsmState::CutOff
+}
+
 impl ServerState {
     /// The server, if this kit has claimed it.
     pub fn claimed(&self) -> Option<&ClaimedServer> {

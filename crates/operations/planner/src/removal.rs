@@ -13,7 +13,9 @@ use strongroom_wire::message::MemberRole;
 
 use crate::planner::{Need, Planner};
 use crate::refusal::refuse;
-use crate::{Condition, Observation, Refusal, RefusalReason, Step, Target, is_member};
+use crate::{
+    Condition, Observation, Refusal, RefusalReason, Step, Target, can_give_receipt, is_member,
+};
 
 /// The time for a cluster to agree on a removal. It may be electing a leader, finishing another removal, or waiting to
 /// give a lost voter's vote to a learner.
@@ -173,10 +175,7 @@ impl<'a> Planner<'a> {
             &unimpaired,
             self.history.commit_goal.unwrap_or_default(),
         );
-        let responds = self
-            .state
-            .status(hsm)
-            .is_some_and(|it| is_member(it) && it.state() != HsmState::CutOff);
+        let responds = self.state.status(hsm).is_some_and(can_give_receipt);
         let (name, option) = (hsm.name(), self.option());
         let problem = match check_remaining(&remaining) {
             Ok(()) if responds || !hsm.leaves_cleanly() => return Ok(()),

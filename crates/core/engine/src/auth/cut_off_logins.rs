@@ -45,7 +45,7 @@ pub(crate) struct PartitionLogin {
 
 /// Whether the cluster may know a login.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Adoption {
+enum ProposalState {
     NotProposed,
     Proposed,
 }
@@ -63,7 +63,7 @@ pub(crate) struct PartitionLogins {
     /// Without them nobody logs in here while it is cut off.
     counters: Option<Arc<dyn LocalCounters>>,
     failures: Mutex<BTreeMap<UserId, (u64, u32)>>,
-    logins: Mutex<HashMap<LoginId, (PartitionLogin, Adoption)>>,
+    logins: Mutex<HashMap<LoginId, (PartitionLogin, ProposalState)>>,
     /// The login whose adoption awaits its answer.
     adopting: Mutex<Option<LoginId>>,
     /// Whether there is anything to settle: read by every login. It stays set during a merge.
@@ -117,14 +117,14 @@ impl PartitionLogins {
         // An adoption that is on its way must reach the log first, or it would open the login again. If it comes even
         // later, the periodic search for ended logins closes it.
         self.settled.wait(MERGE_TIMEOUT, || *lock(&self.adopting) != Some(id));
-        adoption == Some(Adoption::NotProposed)
+        adoption == Some(ProposalState::NotProposed)
     }
 
     /// Returns false if the client has logged out.
     fn begin_adoption(&self, id: LoginId) -> bool {
         let mut logins = lock(&self.logins);
         let Some((_, adoption)) = logins.get_mut(&id) else { return false };
-        *adoption = Adoption::Proposed;
+        *adoption = ProposalState::Proposed;
         *lock(&self.adopting) = Some(id);
         true
     }
@@ -197,7 +197,7 @@ impl PartitionLogins {
                 "too many logins while this HSM is cut off from the majority: use another HSM"
             );
         }
-        logins.insert(id, (login, Adoption::NotProposed));
+        logins.insert(id, (login, ProposalState::NotProposed));
         self.unsettled.store(true, Ordering::Release);
         Ok(id)
     }
