@@ -298,12 +298,39 @@ fn prune_takes_consecutive_files_and_deletes_nothing_if_one_is_missing() {
     let first = || status(&region)[0]["first"].as_u64().expect("a number");
 
     let output = audit(&region, "prune").args([files[0], files[2]]).fails();
-    assert!(output.contains("continues an earlier one"), "{output}");
+    assert!(output.contains("are missing: this file continues an earlier one"), "{output}");
     assert_eq!(first(), 1);
     for _ in 0..2 {
         audit(&region, "prune").args(&files).ok();
     }
     assert!(files[2].contains(&format!("_{:012}_", first() - 1)), "{files:?}");
+}
+
+#[test]
+fn export_keeps_the_only_copy_of_pruned_records() {
+    let region = Region::up("audit-kept");
+    let archive = || audit(&region, "export").arg("--archive").arg(region.scratch.file("archive"));
+    archive().ok();
+    export(&region);
+    key(&region, "pruned");
+    let files = export(&region);
+    assert_eq!(files.len(), 1, "{files:?}");
+    let pruned = fs::read(&files[0]).expect("a file");
+    audit(&region, "prune").args(&files).ok();
+
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| audit(&region, "export").ok());
+        }
+    });
+    let all = export(&region);
+    assert_eq!(all, [files[0].clone(), files[0].with_added_extension("1")]);
+    assert_eq!(fs::read(&all[1]).expect("a file"), pruned);
+    verify(&region, &all).ok();
+
+    let warnings = archive().output().stderr;
+    assert!(String::from_utf8_lossy(&warnings).contains("which this archive lacks"));
+    verify(&region, &[region.scratch.file("archive"), all[1].clone()]).ok();
 }
 
 #[test]

@@ -143,8 +143,22 @@ impl<'a> AuditArchive<'a> {
         prune: bool,
     ) -> Result {
         let prefix = format!("{}_{}_", status.hsm_id, short(&status.chain_id));
-        let own = names.iter().filter(|name| name.starts_with(&prefix));
-        skip_archived(client, own.filter_map(|name| ArchivedFile::parse(name)), &mut status)?;
+        let first_missing = |names: &[String]| {
+            let last =
+                ArchivedFile::of_chain(names, &prefix).map(|file| file.last).max().unwrap_or(0);
+            Some(last.saturating_add(1)).filter(|next| *next < status.first)
+        };
+        // Listed again, because another run may have just archived and pruned them.
+        if first_missing(names).is_some()
+            && let Some(first) = first_missing(&self.names(cluster)?)
+        {
+            tracing::warn!(
+                "{} has pruned its records {first} to {}, which this archive lacks: give `audit verify` their export too",
+                status.hsm_id,
+                status.first - 1
+            );
+        }
+        skip_archived(client, ArchivedFile::of_chain(names, &prefix), &mut status)?;
         let scratch = ScratchDir::below(match &self.storage {
             Storage::Directory { path, .. } => path,
             Storage::Bucket(_) => &self.scratch_dir,
@@ -211,6 +225,10 @@ pub(crate) struct ArchivedFile<'a> {
 }
 
 impl<'a> ArchivedFile<'a> {
+    fn of_chain(names: &'a [String], prefix: &'a str) -> impl Iterator<Item = Self> {
+        names.iter().filter(move |name| name.starts_with(prefix)).filter_map(|it| Self::parse(it))
+    }
+
     pub(crate) fn parse(name: &'a str) -> Option<Self> {
         let parts: Vec<_> = name.strip_suffix(".audit")?.rsplitn(5, '_').collect();
         let [hash, last, first, chain, hsm_id] = parts[..] else { return None };

@@ -1,6 +1,6 @@
 //! Exports logs from the HSMs into files, and prunes what was exported.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{BufWriter, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use strongroom_provisioner::directory::create_private_dir;
 use strongroom_provisioner::{Error, Progress, Result};
 use strongroom_wire::message::{AuditStatusReply, PruneAudit};
 
-use crate::{AuditLogAccess, source, verify};
+use crate::{AuditLogAccess, export_file, source, verify};
 
 /// How often an export asks an HSM again. Each publishes the end of its log only every ten seconds.
 const ROUNDS_MAX: usize = 64;
@@ -27,6 +27,12 @@ pub fn run(
     progress: &Progress,
 ) -> Result {
     create_private_dir(out)?;
+    // Two exports at once would write to one partial file. Not every file system can lock a directory.
+    let lock = File::open(out).map_err(Error::file(out))?;
+    if let Err(TryLockError::WouldBlock) = lock.try_lock() {
+        tracing::warn!("waiting for another export into {}", out.display());
+        lock.lock().map_err(Error::file(out))?;
+    }
     let mut failed = Vec::new();
     let hsms = hsms(client, named)?;
     for (hsm_id, status) in hsms.iter().zip(signed_together(client, &hsms)) {
@@ -95,7 +101,12 @@ pub fn export(
     let file = file.into_inner().map_err(|e| Error::file(&partial)(e.error()))?;
     // Nothing signs the records after the last checkpoint yet. They are the next export's.
     file.set_len(signed_bytes).and_then(|()| file.sync_all()).map_err(Error::file(&partial))?;
-    std::fs::rename(&partial, &path).map_err(Error::file(&path))?;
+    if let Some(kept) = export_file::replace(&path, &partial).map_err(Error::file(&path))? {
+        tracing::warn!(
+            "the earlier export is now {}. Keep it: it has records that the HSM no longer has",
+            kept.display()
+        );
+    }
     Ok((path, status))
 }
 
@@ -121,7 +132,15 @@ pub fn prune(
         let before = report.first.saturating_sub(1);
         // The HSM deletes all records up to the file's end, so a gap would lose some.
         if !reports.iter().rev().any(|it| it.reaches(&report.hsm_id, &report.chain_id, before)) {
-            verify::check_beginning(&report, path)?;
+            let earlier =
+                reports.iter().rfind(|it| it.chain_id == report.chain_id && it.last < before);
+            verify::check_beginning(&report, path).map_err(|error| match earlier {
+                Some(earlier) => Error::file(path)(format!(
+                    "records {} to {before} are missing: this file continues an earlier one",
+                    earlier.last + 1
+                )),
+                None => error,
+            })?;
         }
         reports.push(report);
     }

@@ -15,6 +15,7 @@
 
 pub mod archive;
 pub mod export;
+mod export_file;
 pub mod keys;
 mod log_access;
 pub mod login;
