@@ -253,9 +253,13 @@ def many_tokens_work_without_new_descriptors():
     for label in names:
         init_token(label)
     with library() as module:
-        # Not 0, because `poll` takes no more descriptors than the limit.
-        resource.setrlimit(resource.RLIMIT_NOFILE, (3, limits[1]))
+        resource.setrlimit(resource.RLIMIT_NOFILE, (0, limits[1]))
         try:
+            # A slow call has to wait, and `poll` takes no more descriptors than the limit.
+            session = log_in(module, "a")
+            session.generateKeyPair([(p11.CKA_MODULUS_BITS, 4096)], [])
+            assert len(session.findObjects()) == 2
+            session.closeSession()
             use_tokens(module, names)
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, limits)

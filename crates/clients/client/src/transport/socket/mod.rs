@@ -81,8 +81,12 @@ impl Socket {
 
     /// Whether the peer has sent something, or has closed. Does not wait.
     pub(crate) fn is_readable(&self) -> bool {
-        let polled = poll(&mut [PollFd::new(&self.0, PollFlags::IN)], Some(&Timespec::default()));
-        !matches!(polled, Ok(0) | Err(rustix::io::Errno::INTR))
+        match poll(&mut [PollFd::new(&self.0, PollFlags::IN)], Some(&Timespec::default())) {
+            Ok(0) | Err(rustix::io::Errno::INTR) => false,
+            #[cfg(unix)]
+            Err(rustix::io::Errno::INVAL) => !self.is_quiet(),
+            _ => true,
+        }
     }
 
     /// Waits until one of `sockets` has something to read (or room to write), and says which; `None` if the time is
@@ -109,6 +113,12 @@ impl Socket {
                 Ok(0) => return Ok(None),
                 Ok(_) => return Ok(polled.iter().position(|fd| !fd.revents().is_empty())),
                 Err(rustix::io::Errno::INTR) => {}
+                // `poll` takes no more descriptors than `RLIMIT_NOFILE`, which sandboxes set to 0.
+                #[cfg(unix)]
+                Err(rustix::io::Errno::INVAL) => match Self::select(sockets, left) {
+                    Err(e) if e.kind() == ErrorKind::Interrupted => {}
+                    selected => return selected,
+                },
                 Err(e) => return Err(e.into()),
             }
         }

@@ -9,21 +9,23 @@ use std::{
     mem::MaybeUninit,
     net::TcpStream,
     os::{
-        fd::{AsFd, BorrowedFd, OwnedFd},
+        fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd},
         unix::net::{SocketAddr as UnixAddress, UnixStream},
     },
     sync::Arc,
     time::Duration,
 };
 
+use nix::sys::select::{FD_SETSIZE, FdSet, pselect};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use nix::sys::time::TimeSpec;
 use rustix::io::retry_on_intr;
 use rustix::net::{
     RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, recv, sendmsg,
     sockopt::{self, Timeout},
 };
 
-use super::{KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, KEEPALIVE_PROBES, Socket};
+use super::{IoDirection, KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, KEEPALIVE_PROBES, Socket};
 
 /// How long sent data may stay without acknowledgement, in milliseconds. Pings find a dead HSM sooner. This catches a
 /// single connection that a middlebox has dropped.
@@ -50,6 +52,26 @@ impl Socket {
     pub(crate) fn is_quiet(&self) -> bool {
         let peeked = self.receive(&mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT);
         peeked.is_err_and(|error| error.kind() == ErrorKind::TimedOut)
+    }
+
+    /// [`Socket::wait_for`] without `poll`.
+    pub(super) fn select(
+        sockets: &[(&Self, IoDirection)],
+        timeout: Duration,
+    ) -> io::Result<Option<usize>> {
+        let (mut reading, mut writing) = (FdSet::new(), FdSet::new());
+        for (socket, direction) in sockets {
+            if !usize::try_from(socket.0.as_raw_fd()).is_ok_and(|fd| fd < FD_SETSIZE) {
+                return Err(io::Error::other("cannot wait for the HSM: raise RLIMIT_NOFILE to 2"));
+            }
+            match direction {
+                IoDirection::Read => reading.insert(socket.0.as_fd()),
+                IoDirection::Write => writing.insert(socket.0.as_fd()),
+            }
+        }
+        pselect(None, &mut reading, &mut writing, None, &TimeSpec::from(timeout), None)?;
+        let is_ready = |fd| reading.contains(fd) || writing.contains(fd);
+        Ok(sockets.iter().position(|(socket, _)| is_ready(socket.0.as_fd())))
     }
 
     /// Connects to a UNIX socket whose other end belongs to this user.
