@@ -93,6 +93,9 @@ assert line(report("files later.crt --apply"), "sec1", "certificate")["id"] == l
 
 report("files ca.key --label named --id 0A:0b --extractable --apply")
 find(session, p11.CKO_PRIVATE_KEY, label="named", id=[10, 11], extractable=True)
+sh("cp ca.key copy.key")
+assert line(report("files ca.key copy.key --label named --id 0A:0b"), "named")["notes"] == [
+    "copy.key has the same key, which is stored only once", "the cluster's key is extractable, and stays so"]
 assert statuses(report("files legacy.key legacy.crt --label named --id 0x0a0b --apply")) == {"refused"}
 assert "have 2" in sh("strongroom import files ca.key web.key --label both", fails=True)
 

@@ -237,6 +237,7 @@ fn look_up(cluster: &TargetCluster<'_>, namesakes: &mut [&mut ImportStep]) -> Re
                 Comparison::Unknown => step.object.notes.push("the cluster's key has the same name and length; their values can't be compared".into()),
                 Comparison::Same => {}
             }
+            note_other_extractability(cluster, &mut step.object, others[at])?;
             step.handle = Some(others.remove(at));
             break;
         }
@@ -258,6 +259,22 @@ fn look_up(cluster: &TargetCluster<'_>, namesakes: &mut [&mut ImportStep]) -> Re
             object.refuse(format!(
                 "{clash}: rename one of them, or import this one for another user"
             ));
+        }
+    }
+    Ok(())
+}
+
+/// An import never changes a key that is present, so `--extractable` or its absence has no effect on it.
+fn note_other_extractability(
+    cluster: &TargetCluster<'_>,
+    key: &mut Object,
+    handle: u64,
+) -> Result<()> {
+    if key.wrapped.is_some() && !key.bytes(CKA_EXTRACTABLE).is_empty() {
+        let is_extractable = cluster.attribute(handle, CKA_EXTRACTABLE)? == [CK_TRUE];
+        if is_extractable != key.flag(CKA_EXTRACTABLE) {
+            let not = if is_extractable { "" } else { "not " };
+            key.notes.push(format!("the cluster's key is {not}extractable, and stays so"));
         }
     }
     Ok(())

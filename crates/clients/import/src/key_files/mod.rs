@@ -23,7 +23,7 @@ mod pkcs12;
 mod private_key;
 mod ssh;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cryptoki_sys::*;
@@ -186,8 +186,10 @@ struct KeyFileReader<'a> {
     file_label: String,
     /// What is left for the current file.
     budget: WorkBudget,
-    /// Certificates and public keys, with their names: bundles repeat them.
+    /// Certificates, with their names: bundles repeat them.
     seen: BTreeSet<(Vec<u8>, Option<String>)>,
+    /// Each private key's index in the inventory, by its default id and name.
+    key_indexes: BTreeMap<(Vec<u8>, Option<String>), usize>,
     /// Links may lead in a circle.
     folders: BTreeSet<PathBuf>,
 }
@@ -203,6 +205,7 @@ impl<'a> KeyFileReader<'a> {
             file_label: String::new(),
             budget: WorkBudget(0),
             seen: BTreeSet::new(),
+            key_indexes: BTreeMap::new(),
             folders: BTreeSet::new(),
         })
     }
@@ -381,7 +384,15 @@ impl<'a> KeyFileReader<'a> {
             return Ok(());
         }
         let public = key.public_key().ok_or(private_key::DAMAGED_KEY)?;
-        if !self.seen.insert((default_id(&public), name.map(str::to_owned))) {
+        let objects = &mut self.inventory.objects;
+        let index = self.key_indexes.entry((default_id(&public), name.map(str::to_owned)));
+        let index = *index.or_insert(objects.len());
+        if let Some(first) = objects.get_mut(index) {
+            if first.source != self.source {
+                first
+                    .notes
+                    .push(format!("{} has the same key, which is stored only once", self.source));
+            }
             return Ok(());
         }
         let (private_uses, public_uses): (&[u64], &[u64]) = match key.kind().key_type() {
