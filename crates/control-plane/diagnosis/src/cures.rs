@@ -11,6 +11,7 @@ use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::driver::{DeploymentMode, OperatorCommands};
 use strongroom_provisioner::service_health::{gateway_lock_out, locked_crypto_users};
 use strongroom_region::gateway::LocalGateway;
+use strongroom_wire::PORT_PEERS;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::message::JoinPolicy;
@@ -116,9 +117,20 @@ pub(crate) fn fit_to_hsm(
 pub(crate) fn no_leader(cluster_dir: &ClusterDir) -> String {
     format!(
         "the cluster has no leader, so it accepts no changes: start the stopped HSMs, and check that they reach one another on \
-         port 2225. If most are lost for good, `strongroom recover{}` continues without them",
+         {}. If most are lost for good, `strongroom recover{}` continues without them",
+        peer_port(cluster_dir),
         cluster_dir.dir_option()
     )
+}
+
+/// The port between the HSMs, unless their offsets differ.
+fn peer_port(cluster_dir: &ClusterDir) -> String {
+    let hsms = cluster_dir.find().ok().flatten().map(|it| it.hsms).unwrap_or_default();
+    let offset = hsms.first().map_or(0, |hsm| hsm.port_offset);
+    if hsms.iter().any(|hsm| hsm.port_offset != offset) {
+        return format!("the port that is {PORT_PEERS} plus each one's offset");
+    }
+    format!("port {}", PORT_PEERS.saturating_add(offset))
 }
 
 /// The command that renews the owner's certificates.
@@ -133,6 +145,12 @@ fn replacements(cluster_dir: &ClusterDir, message: &str) -> Vec<(&'static str, S
     if message.contains(RENEW) {
         let copy = "Then copy customerCA.crt to the clients, or client.json if it contains the CA";
         all.push((RENEW, format!("{}. {copy}", renew(cluster_dir))));
+    }
+    // A fitted port, such as 22250, may begin with the same digits.
+    for (general, end) in [("port 2225 ", ' '), ("port 2225;", ';')] {
+        if message.contains(general) {
+            all.push((general, format!("{}{end}", peer_port(cluster_dir))));
+        }
     }
     all.push((ADD_HSM, OperatorCommands::of(cluster_dir).add_hsms()));
     match cluster_dir.deployment() {

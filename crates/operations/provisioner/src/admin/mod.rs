@@ -270,9 +270,13 @@ impl AdminClient {
 
     /// Sends any request, and returns the reply even if it is a refusal.
     pub fn exchange(&mut self, request: &AdminRequest) -> Result<AdminReply> {
-        frame::write(&mut self.stream, request, FRAME_BYTES_MAX)
-            .map_err(|e| unreachable(&self.hsm, &e))?;
-        frame::read(&mut self.stream, FRAME_BYTES_MAX).map_err(|e| unreachable(&self.hsm, &e))
+        let written = frame::write(&mut self.stream, request, FRAME_BYTES_MAX);
+        written.and_then(|()| frame::read(&mut self.stream, FRAME_BYTES_MAX)).map_err(|e| match e {
+            frame::FrameError::Io(e) if e.kind() == ErrorKind::WouldBlock => {
+                unreachable(&self.hsm, &"the request timed out; its process may hang or be stopped")
+            }
+            e => unreachable(&self.hsm, &e),
+        })
     }
 }
 

@@ -154,7 +154,14 @@ impl ServerConnection {
             write_line(&mut self.stream, request)?;
             read_line(&mut self.stream)
         };
-        match exchange().map_err(|e| unreachable(&self.server, &e))? {
+        // The server has just greeted, and answers this request only once its HSM has responded.
+        let explain = |e: io::Error| match (request, e.kind()) {
+            (ServerRequest::Relay, io::ErrorKind::WouldBlock) => io::Error::other(
+                "it runs, but its HSM does not respond; restart the server's service there",
+            ),
+            _ => e,
+        };
+        match exchange().map_err(|e| unreachable(&self.server, &explain(e)))? {
             ServerReply::Refused(problem) => {
                 let kind = read_refusal_kind(&mut self.stream, &problem);
                 Err(Error::of_server(&self.server, kind, problem))

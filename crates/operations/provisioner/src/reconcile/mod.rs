@@ -88,10 +88,14 @@ impl<'a> Reconciler<'a> {
                 }
             }
         }
-        match first_error {
-            Some(e) if !any => Err(e),
-            _ => Ok(()),
+        if let Some(e) = first_error.filter(|_| !any) {
+            return Err(e);
         }
+        // The cause comes at the end, and with an HSM that hangs that takes minutes.
+        for id in self.failures.keys() {
+            progress.step(format_args!("! continuing without {id}, which fails to start or hangs"));
+        }
+        Ok(())
     }
 
     /// Whether an HSM that ran at the last [`Reconciler::start`] has ended since.
