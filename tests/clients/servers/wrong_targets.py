@@ -1,13 +1,15 @@
 """Commands that are run twice at once, or at a directory or file that is not theirs."""
 
+import contextlib
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
 
-from harness import INIT, KIT, OWNER, STRONGROOM, Server, attempt, refused, strongroom, wait_for
+from harness import INIT, KIT, OWNER, STRONGROOM, Server, attempt, problems, refused, status, strongroom, wait_for
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 import messages
@@ -28,9 +30,9 @@ with case("init_refuses_a_servers_directory"):
     refused("a server's own directory", "init", a, "--dir", a.dir, *INIT)
     assert not (a.dir / "recovery-kit").exists()
 
-with case("one_of_two_inits_at_once_succeeds"):
+with case("two_inits_at_once_take_turns"):
     results = at_once(*2 * [["init", a, *DIR, *INIT, "--kms"]])
-    assert any(code == 0 for _, code in results) and all("os error" not in output for output, _ in results), results
+    assert all(code == 0 for _, code in results), results
 
 with case("add_says_when_clients_know_too_few_servers"):
     assert "names only 1 of the 3 servers" in strongroom("add", b, c, *DIR, *OWNER, "--yes")
@@ -51,6 +53,11 @@ with case("fetch_does_not_overwrite_a_kit"):
     refused("is a recovery kit", "backup", "fetch", *DIR, "--out", "prod/recovery-kit")
     assert Path("prod/recovery-kit").read_bytes() == kit
 
+with case("fetches_at_once_give_a_whole_file"):
+    backup = Path(strongroom("backup", "create", *DIR).strip())
+    results = at_once(*8 * [["backup", "fetch", backup.name, *DIR, "--out", "one.backup"]])
+    assert all(code == 0 for _, code in results) and Path("one.backup").read_bytes() == backup.read_bytes(), results
+
 with case("drills_at_once_each_test_their_own_backup"):
     good = Path(strongroom("backup", "create", *DIR).strip())
     bad = good.with_name("20200101T000000.000Z-hsm-damaged.backup")
@@ -59,9 +66,31 @@ with case("drills_at_once_each_test_their_own_backup"):
     results = at_once(*(["backup", "drill", it.name, *DIR, *KIT] for it in (bad, good)))
     assert [code for _, code in results] == [1, 0] and "is damaged" in results[0][0], results
 
+with case("leader_without_its_server_is_no_outage"):
+    name = wait_for("a leader", lambda: [it["server"] for it in status("prod")["hsms"] if it["role"] == "leader"])
+    [leader] = [it for it in (a, b, c) if [str(it)] == name]
+    orphans = leader.children()
+    leader.process.kill()
+    leader.process.wait()
+    try:
+        wait_for("no report of a lost leader", lambda: not problems("prod", "no-leader"), seconds=10)
+        refused("cannot reach the server", "status", "--ready", *DIR)
+    finally:
+        for pid in orphans:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+    leader.start()
+    wait_for("the cluster is ready", lambda: attempt("status", "--ready", *DIR).returncode == 0)
+
 with case("zeroised_server_is_reported_as_lost"):
     strongroom("zeroise", c, *DIR, *KIT)
     wait_for("its kind", lambda: any(it["kind"] == "hsm-data-lost" and messages.ZEROISED in it["message"]
                                      for it in json.loads(attempt("status", "--json", *DIR).stdout)["problems"]), seconds=30)
+
+with case("two_restores_at_once_take_turns"):
+    backup, new = strongroom("backup", "create", *DIR).strip(), Server("--backup-to", "new-backups")
+    results = at_once(*2 * [["restore", backup, new, "--dir", "new", "--kit", "prod/recovery-kit", *OWNER, "--force", "--yes"]])
+    assert all(code == 0 and "erased" not in output for output, code in results), results
+    assert not Path("new/setup.lock").exists()
 
 finish("wrong_targets")

@@ -9,7 +9,7 @@ use strongroom_pki::Certificate;
 use strongroom_planner::membership::{self, RefreshOutcome};
 use strongroom_planner::{Observation, RefusalReason, is_set_up_unfinished, mismatches};
 use strongroom_provisioner::certificates::{expiry, parse_certificate};
-use strongroom_provisioner::directory::{OwnerDir, create_private_dir};
+use strongroom_provisioner::directory::{OwnerDir, SetupLock, create_private_dir};
 use strongroom_provisioner::driver;
 use strongroom_provisioner::operations::renew::report_certificate;
 use strongroom_provisioner::{Error, Progress, Result, bail};
@@ -236,13 +236,21 @@ pub(crate) fn create(
     write_certificates(session, false)
 }
 
+/// Makes `init` and `restore` take turns in one directory.
+pub(crate) fn lock_for_setup(
+    owner_dir: &OwnerDir,
+    progress: &Progress,
+) -> Result<Option<SetupLock>> {
+    owner_dir.check_not_server()?;
+    (!owner_dir.is_dry_run()).then(|| owner_dir.lock_for_setup(progress)).transpose()
+}
+
 /// The description that an earlier `init` or `restore` on these servers has left, if it got as far as its kit.
 pub(crate) fn earlier_attempt(
     owner_dir: &OwnerDir,
     kit_file: &Path,
     locations: &[ServerLocation],
 ) -> Result<Option<ClusterDescription>> {
-    owner_dir.check_not_server()?;
     let Some(found) = owner_dir.find()? else {
         if owner_dir.region().control().exists() {
             bail!("{} belongs to a control plane: choose a new --dir", owner_dir.dir().display());

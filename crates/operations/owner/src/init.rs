@@ -69,6 +69,7 @@ pub fn run(
     protect_memory()?;
     let CommandEnvironment { prompts, progress, .. } = environment;
     let mut setup = cluster.to_setup();
+    let _lock = directory::lock_for_setup(owner_dir, progress)?;
     let earlier = directory::earlier_attempt(owner_dir, &cluster.kit_file, &cluster.servers)?;
     let session = match &earlier {
         Some(found) => {

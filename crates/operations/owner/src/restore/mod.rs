@@ -80,6 +80,7 @@ pub fn run(
 ) -> Result {
     protect_memory()?;
     let local = SourceBackup::local(settings)?;
+    let _lock = directory::lock_for_setup(owner_dir, environment.progress)?;
     let earlier = directory::earlier_attempt(owner_dir, &cluster.kit_file, &cluster.servers)?;
     let command = RestoreCommand {
         is_onto_appliances: environment.appliances.expected.is_some()

@@ -12,6 +12,7 @@
 //! DIR/problems.json         failed backups and deletions, as the control plane reports them
 //! DIR/shared-audit/         exported audit logs that the console's viewers may download
 //! DIR/lib/                  the client libraries, where there are none beside the program
+//! DIR/setup.lock            exists while `init` or `restore` runs
 //! DIR/changes.lock          locked by a command that changes the HSMs
 //! DIR/upgrade.lock          locked while HSMs are restarted one after the other
 //! ```

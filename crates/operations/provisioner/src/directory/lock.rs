@@ -1,13 +1,59 @@
 //! Makes the commands that add, remove, start or stop a region's HSMs take turns. Each reads `region.json` once and
 //! writes it whole, so two at once would drop each other's HSMs from it.
 
-use std::fs::{File, TryLockError};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs::{self, File, TryLockError};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::PathBuf;
 
-use super::ClusterDir;
+use super::{ClusterDir, create_private_dir};
 use crate::{Error, Progress, Result, usage};
 
+const SETUP_LOCK: &str = "setup.lock";
+
+/// The lock of a running `init` or `restore`. A refused command leaves neither its file nor an empty new directory.
+pub struct SetupLock {
+    _file: File,
+    dir: PathBuf,
+    is_new_dir: bool,
+}
+
+impl Drop for SetupLock {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(self.dir.join(SETUP_LOCK));
+        if self.is_new_dir {
+            let _ = fs::remove_dir(&self.dir);
+        }
+    }
+}
+
 impl ClusterDir {
+    /// Waits for another `init` or `restore` in this directory, and creates the directory if it is missing. A second
+    /// `restore` would take the servers that the first has just claimed for abandoned, and erase them.
+    ///
+    /// # Errors
+    /// If the directory or the file can't be made or locked.
+    pub fn lock_for_setup(&self, progress: &Progress) -> Result<SetupLock> {
+        let (dir, path) = (self.dir(), self.dir().join(SETUP_LOCK));
+        let mut is_new_dir = false;
+        // The previous holder removes the file, and may remove the directory.
+        loop {
+            if !dir.exists() {
+                create_private_dir(dir)?;
+                is_new_dir = true;
+            }
+            let file = match self.wait_for_lock(SETUP_LOCK, "sets a cluster up here", progress) {
+                Err(_) if !dir.exists() => continue,
+                // That error names the cure for another user's directory.
+                Err(error) => return create_private_dir(dir).and(Err(error)),
+                Ok(file) => file,
+            };
+            let locked = file.metadata().map_err(Error::file(&path))?;
+            if path.metadata().is_ok_and(|it| it.ino() == locked.ino()) {
+                return Ok(SetupLock { _file: file, dir: dir.to_owned(), is_new_dir });
+            }
+        }
+    }
+
     /// Waits for the lock on `DIR/changes.lock`. It is held until the file is dropped.
     ///
     /// # Errors
