@@ -132,11 +132,13 @@ pub fn prune(
         let before = report.first.saturating_sub(1);
         // The HSM deletes all records up to the file's end, so a gap would lose some.
         if !reports.iter().rev().any(|it| it.reaches(&report.hsm_id, &report.chain_id, before)) {
-            let earlier =
-                reports.iter().rfind(|it| it.chain_id == report.chain_id && it.last < before);
+            let earlier = reports
+                .iter()
+                .filter(|it| it.chain_id == report.chain_id && it.last < before)
+                .max_by_key(|it| it.last);
             verify::check_beginning(&report, path).map_err(|error| match earlier {
                 Some(earlier) => Error::file(path)(format!(
-                    "records {} to {before} are missing: this file continues an earlier one",
+                    "records {} to {before} are missing: this file continues an earlier one. Name all files, oldest first",
                     earlier.last + 1
                 )),
                 None => error,

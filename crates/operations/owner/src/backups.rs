@@ -1,7 +1,9 @@
 //! The backups that servers keep: make one now, list them, fetch one.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{self, Read as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -190,19 +192,19 @@ pub fn fetch_listed(owner_dir: &OwnerDir, listed: &ListedBackup, to: &Path) -> R
 }
 
 fn download(backup: &StoredBackup, connection: ServerConnection, to: &Path) -> Result {
+    let partial = to.with_added_extension("partial");
+    // A second fetch would truncate the file that this one is about to publish. Not every directory can be locked.
+    let _lock = File::open(to.with_file_name(".")).and_then(|dir| dir.lock().map(|()| dir));
     let copy = || {
-        // With a fixed name, a second fetch would truncate the file that this one is about to publish.
-        let mut file = tempfile::Builder::new()
-            .prefix("fetch-")
-            .suffix(".partial")
-            .tempfile_in(to.with_file_name("."))?;
+        let mut file =
+            File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
         if io::copy(&mut connection.into_stream().take(backup.bytes), &mut file)? < backup.bytes {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        file.as_file().sync_all()?;
-        file.persist(to).map(drop).map_err(|it| it.error)
+        file.sync_all()?;
+        std::fs::rename(&partial, to)
     };
-    copy().map_err(Error::file(to))
+    copy().inspect_err(|_| drop(std::fs::remove_file(&partial))).map_err(Error::file(to))
 }
 
 /// The backup's bytes follow on the connection.

@@ -5,6 +5,8 @@ use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
 
+use rustix::process::geteuid;
+
 use super::{ClusterDir, create_private_dir};
 use crate::{Error, Progress, Result, usage};
 
@@ -44,8 +46,10 @@ impl ClusterDir {
             let file = match self.wait_for_lock(SETUP_LOCK, "sets a cluster up here", progress) {
                 Err(_) if !dir.exists() => continue,
                 // That error names the cure for another user's directory.
-                Err(error) => return create_private_dir(dir).and(Err(error)),
-                Ok(file) => file,
+                Err(error) if dir.metadata().is_ok_and(|it| it.uid() != geteuid().as_raw()) => {
+                    return create_private_dir(dir).and(Err(error));
+                }
+                locked => locked?,
             };
             let locked = file.metadata().map_err(Error::file(&path))?;
             if path.metadata().is_ok_and(|it| it.ino() == locked.ino()) {
