@@ -32,7 +32,7 @@ with case("init_refuses_a_servers_directory"):
 
 with case("two_inits_at_once_take_turns"):
     results = at_once(*2 * [["init", a, *DIR, *INIT, "--kms"]])
-    assert all(code == 0 for _, code in results), results
+    assert all(code == 0 and "os error" not in output for output, code in results), results
 
 with case("add_says_when_clients_know_too_few_servers"):
     assert "names only 1 of the 3 servers" in strongroom("add", b, c, *DIR, *OWNER, "--yes")

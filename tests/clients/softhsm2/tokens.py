@@ -252,17 +252,18 @@ def many_tokens_work_without_new_descriptors():
     names, limits = "abcdefghij", resource.getrlimit(resource.RLIMIT_NOFILE)
     for label in names:
         init_token(label)
-    with library() as module:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (0, limits[1]))
-        try:
-            # A slow call has to wait, and `poll` takes no more descriptors than the limit.
-            session = log_in(module, "a")
-            session.generateKeyPair([(p11.CKA_MODULUS_BITS, 4096)], [])
-            assert len(session.findObjects()) == 2
-            session.closeSession()
-            use_tokens(module, names)
-        finally:
-            resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    for limit in (3, 0):
+        with library() as module:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limits[1]))
+            try:
+                # A slow call has to wait, and `poll` takes no more descriptors than the limit.
+                session = log_in(module, "a")
+                session.generateKeyPair([(p11.CKA_MODULUS_BITS, 4096)], [])
+                assert len(session.findObjects()) == 2
+                session.closeSession()
+                use_tokens(module, names)
+            finally:
+                resource.setrlimit(resource.RLIMIT_NOFILE, limits)
     refuse, kill = 0x50000 | errno.EPERM, 0x80000000
 
     def use_one_token():
