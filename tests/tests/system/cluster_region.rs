@@ -1,10 +1,11 @@
 //! A region of several HSMs as its operator sees it: grown, shrunk, interrupted, looked at, governed.
 
 use std::io::{BufRead as _, BufReader, Lines};
+use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Stdio};
 
 use serde_json::Value;
-use strongroom_tests::{Network, Region, kill_hard, message, program};
+use strongroom_tests::{Network, Region, kill_hard, message, program, wait_until};
 
 #[test]
 fn a_region_grows_and_shrinks_and_no_key_is_lost() {
@@ -256,6 +257,58 @@ fn a_foreground_region_stays_while_its_hsms_are_upgraded() {
     program("kill").arg(child.id().to_string()).ok();
     assert!(child.wait().expect("its end").success());
     assert!(region.strongroom("status").fails().contains("not running"));
+}
+
+/// Runs an upgrade that stops the processes with these logs, and can't start them.
+fn fail_upgrade(region: &Region, logs: &[PathBuf]) {
+    for log in logs {
+        std::fs::remove_file(log).expect("a log");
+        std::fs::create_dir(log).expect("a directory in its place");
+    }
+    region.strongroom("upgrade").fails();
+    for log in logs {
+        std::fs::remove_dir(log).expect("the directory");
+    }
+}
+
+#[test]
+fn repeated_upgrade_starts_what_the_first_left_stopped() {
+    for hsms in [1, 3] {
+        let region = Region::with_kms("repeated-upgrade", hsms);
+        let logs = [
+            region.folder_of(0).join("hsm.log"),
+            region.dir().join("control/control.log"),
+            region.dir().join("kms/kms.log"),
+        ];
+        fail_upgrade(&region, &logs);
+        region.strongroom("upgrade").ok();
+        region.strongroom("status").arg("--ready").ok();
+        region.wait_until_equal();
+
+        fail_upgrade(&region, &logs);
+        region.strongroom("up").arg("--no-kms").ok();
+        let output = region.strongroom("upgrade").text();
+        assert!(!output.contains("KMS"), "{output}");
+
+        fail_upgrade(&region, &logs[..2]);
+        region.strongroom("down").ok();
+        let output = region.strongroom("upgrade").text();
+        assert!(
+            output.contains("none of its HSMs is running") && !output.contains("API"),
+            "{output}"
+        );
+    }
+}
+
+#[test]
+fn foreground_region_fails_if_upgrade_leaves_its_hsm_stopped() {
+    let region = Region::up("foreground-failed-upgrade");
+    let log = region.folder_of(0).join("hsm.log");
+    region.strongroom("down").ok();
+    let (mut child, _output) = up_in_foreground(&region);
+    fail_upgrade(&region, &[log]);
+    wait_until("`up` has exited", || child.try_wait().expect("a child").is_some());
+    assert_eq!(child.wait().expect("its end").code(), Some(1));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use strongroom_description::GatewayKind;
-use strongroom_provisioner::directory::{Region, clusters, copies};
+use strongroom_provisioner::directory::{Region, RestartMarker, clusters, copies};
 use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Progress, Result, driver};
 
@@ -17,6 +17,7 @@ pub fn run(region: &Region, progress: &Progress) -> Result {
     // A full disk must not keep the region running.
     let is_region = region.find().is_ok_and(|found| found.is_some());
     let _change_lock = is_region.then(|| region.lock_for_changes(progress).ok());
+    RestartMarker::remove_all(region);
     // Stop it first, or it would treat the HSMs as failed.
     if control::stop(region)? {
         progress.step("the region's API stopped");
@@ -56,6 +57,8 @@ pub fn run(region: &Region, progress: &Progress) -> Result {
             "! {id} stopped; region.json does not list it, and its keys are kept"
         ));
     }
+    // An upgrade may have run meanwhile.
+    RestartMarker::remove_all(region);
     let above = region.region();
     if control::is_running(&above) {
         progress.step(format_args!(

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
 use strongroom_description::HsmDescription;
-use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::directory::{Region, RestartMarker};
 use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Error, Progress, Result, driver};
 
@@ -76,8 +76,11 @@ pub(crate) fn supervise(
         let hsms = region.description()?.hsms;
         if children.is_empty() && !has_other_processes(region, &hsms) {
             // For an HSM that `upgrade` started, only a leftover pid file shows a crash. The service manager must see a
-            // failure then.
-            let failed = hsms.iter().filter(|hsm| !is_stopping && region.pid_file(hsm).exists());
+            // failure then, and also if `upgrade` has left an HSM stopped.
+            let should_run = |hsm: &HsmDescription| {
+                region.pid_file(hsm).exists() || RestartMarker::of(region, &hsm.hsm_id).exists()
+            };
+            let failed = hsms.iter().filter(|hsm| !is_stopping && should_run(hsm));
             problems.extend(
                 failed.map(|hsm| format!("{} exited without `strongroom down`", hsm.hsm_id)),
             );

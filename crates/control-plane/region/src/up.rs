@@ -7,10 +7,10 @@
 use std::fs::{File, TryLockError};
 use std::path::PathBuf;
 
-use strongroom_description::ClusterDescription;
+use strongroom_description::{ClusterDescription, GatewayKind};
 use strongroom_hsm::{mode_name, new_hsm_id};
 use strongroom_provisioner::directory::{
-    ClusterDir, Region, copies, create_private_dir, markers, relocation,
+    ClusterDir, Region, RestartMarker, copies, create_private_dir, markers, relocation,
 };
 use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::driver::supervisor;
@@ -70,6 +70,9 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
     if settings.test_credentials {
         users::expect_test_password(region)?;
     }
+    if !settings.kms {
+        RestartMarker::of(region, GatewayKind::Kms.command()).remove();
+    }
     let in_progress = File::open(region.dir()).ok().filter(|folder| folder.lock_shared().is_ok());
     let was_set_up = region.is_set_up();
     let mut reconciler = Reconciler::new(region, progress, settings.foreground);
@@ -112,6 +115,9 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
             .err(),
         );
     }
+    if done.is_ok() && failures.is_empty() {
+        RestartMarker::remove_all(region);
+    }
     drop((in_progress, change_lock));
     if settings.published.is_some() {
         progress.step(
@@ -145,6 +151,8 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
     }
     let Some(signals) = signals else { return Ok(()) };
     let ended = foreground::supervise(region, reconciler.children, signals, progress);
+    // Only `up` starts a whole region, under its service manager if it has one.
+    RestartMarker::remove_all(region);
     control::stop(region)?;
     gateway::stop(region)?;
     ended

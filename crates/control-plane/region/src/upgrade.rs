@@ -1,12 +1,15 @@
 //! `strongroom upgrade`: restarts a region's services and HSMs with the installed program.
 
-use strongroom_description::GatewayKind;
-use strongroom_provisioner::directory::{ClusterDir, Region};
+use strongroom_description::{ClusterDescription, GatewayKind};
+use strongroom_provisioner::directory::{ClusterDir, Region, RestartMarker};
 use strongroom_provisioner::driver::supervisor;
-use strongroom_provisioner::operations::upgrade::{raise_level, rolling_restart};
+use strongroom_provisioner::operations::upgrade::{
+    pending_restarts, raise_level, resume_restarts, rolling_restart,
+};
 use strongroom_provisioner::{Error, Progress, Result, driver};
 
-use crate::{control, gateway};
+use crate::control;
+use crate::gateway::{LocalGateway, kmip, kms};
 
 /// Restarts the region's control plane, if `up` has started it, and all HSMs, those of the control plane's clusters
 /// too; with `raise`, their logs then use this version's new features.
@@ -24,24 +27,16 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
     let mut failures = Vec::new();
     if let Some((_, description)) = &own {
         supervisor::check_seal(&description.seal)?;
-        if control::stop(region)? {
-            failures.extend(control::start(region, description, false, progress).err());
-        }
-        for kind in gateway::stop(region)? {
-            let started = match kind {
-                GatewayKind::Kms => gateway::kms::start(region, description, None, false, progress),
-                GatewayKind::Kmip => {
-                    gateway::kmip::start(region, description, None, false, progress)
-                }
-            };
-            failures.extend(started.err());
-        }
+        // A gateway logs in when it starts.
+        resume_restarts(region, description, progress)?;
+        failures = restart_services(region, description, progress);
     }
     for (cluster, description) in &clusters {
         progress.line(&description.cluster_id);
         let hsms = description.staying();
         let statuses = driver::statuses(cluster, &hsms);
-        if statuses.iter().all(Result::is_err) {
+        if statuses.iter().all(Result::is_err) && pending_restarts(cluster, description).is_empty()
+        {
             progress.step("none of its HSMs is running: the next start will use this program");
             continue;
         }
@@ -49,6 +44,35 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
         raise_level(cluster, &hsms, raise, progress)?;
     }
     Error::if_any(failures.iter().map(Error::to_string).collect())
+}
+
+/// Restarts the services that run, or that an earlier upgrade has left stopped. Returns the failures.
+fn restart_services(
+    region: &Region,
+    description: &ClusterDescription,
+    progress: &Progress,
+) -> Vec<Error> {
+    let mut results = Vec::new();
+    let marker = RestartMarker::of(region, "control");
+    if control::is_running(region) || marker.exists() {
+        results.push(marker.hold_during(|| {
+            control::stop(region)?;
+            control::start(region, description, false, progress)
+        }));
+    }
+    for gateway in LocalGateway::all(region) {
+        let marker = RestartMarker::of(region, gateway.kind.command());
+        if gateway.is_running() || marker.exists() {
+            results.push(marker.hold_during(|| {
+                gateway.stop()?;
+                match gateway.kind {
+                    GatewayKind::Kms => kms::start(region, description, None, false, progress),
+                    GatewayKind::Kmip => kmip::start(region, description, None, false, progress),
+                }
+            }));
+        }
+    }
+    results.into_iter().filter_map(Result::err).collect()
 }
 
 /// Raises the level of the directory's own cluster, whose HSMs something else has restarted with the new version.

@@ -53,7 +53,7 @@ pub struct LocalGateway<'a> {
 }
 
 impl<'a> LocalGateway<'a> {
-    fn all(cluster_dir: &'a ClusterDir) -> impl Iterator<Item = Self> {
+    pub(crate) fn all(cluster_dir: &'a ClusterDir) -> impl Iterator<Item = Self> {
         GatewayKind::ALL.into_iter().map(move |kind| Self { cluster_dir, kind })
     }
 
@@ -141,7 +141,7 @@ impl<'a> LocalGateway<'a> {
         self.dir().join(format!("{}.log", self.kind.command()))
     }
 
-    fn is_running(self) -> bool {
+    pub(crate) fn is_running(self) -> bool {
         self.directory().process().is_some()
     }
 

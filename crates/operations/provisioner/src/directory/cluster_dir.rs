@@ -15,6 +15,7 @@
 //! DIR/setup.lock            exists while `init` or `restore` runs
 //! DIR/changes.lock          locked by a command that changes the HSMs
 //! DIR/upgrade.lock          locked while HSMs are restarted one after the other
+//! DIR/NAME.restarting       exists from the stop of an HSM or a service by `upgrade` until its start
 //! ```
 
 use std::ops::Deref;

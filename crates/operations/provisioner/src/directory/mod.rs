@@ -22,6 +22,7 @@ pub mod markers;
 mod owner_dir;
 mod region;
 pub mod relocation;
+mod restart_marker;
 mod stored_secret;
 pub mod volume;
 
@@ -32,4 +33,5 @@ pub use self::host_dir::HostDir;
 pub use self::lock::SetupLock;
 pub use self::owner_dir::OwnerDir;
 pub use self::region::Region;
+pub use self::restart_marker::RestartMarker;
 pub use self::stored_secret::{StoredSecret, log_in_admin};

@@ -8,14 +8,49 @@ use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_planner::missing_for_majority;
 use strongroom_wire::admin::StatusReply;
 
-use crate::directory::{ClusterDir, clusters};
-use crate::driver::supervisor;
+use crate::directory::{ClusterDir, RestartMarker, clusters};
+use crate::driver::{DeploymentMode, supervisor};
 use crate::reconcile::members;
 use crate::{Error, Progress, Result, bail, driver};
 
 /// The time for HSMs to report their new software's level, and for the leader to hear its members.
 const TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The HSMs whose restart an earlier upgrade has not finished.
+pub fn pending_restarts(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+) -> Vec<HsmDescription> {
+    let mut hsms = description.staying();
+    hsms.retain(|hsm| RestartMarker::of(cluster_dir, &hsm.hsm_id).exists());
+    hsms
+}
+
+/// Starts the [`pending_restarts`]. Their markers stay until [`rolling_restart`] reaches them, since an HSM that still
+/// responds may be about to exit.
+pub fn resume_restarts(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+    progress: &Progress,
+) -> Result {
+    let pending = pending_restarts(cluster_dir, description);
+    if pending.is_empty() {
+        return Ok(());
+    }
+    pending
+        .iter()
+        .try_for_each(|hsm| start(cluster_dir, description, hsm))
+        .and_then(|()| {
+            members::wait_until_ready(
+                cluster_dir,
+                &description.cluster_id,
+                &description.staying(),
+                progress,
+            )
+        })
+        .map_err(stopped("at the restart that was unfinished".into()))
+}
 
 /// Restarts each HSM when all others are well; the leader last, so that it hands over once.
 ///
@@ -34,9 +69,11 @@ pub fn rolling_restart(
         members::connect_to_leader(cluster_dir, hsms)
     };
     let (_, status) = begin().map_err(stopped("before its first restart".into()))?;
-    let leads = |hsm: &&HsmDescription| hsm.hsm_id == status.leader;
-    let following = hsms.iter().filter(|hsm| !leads(hsm));
-    for hsm in following.chain(hsms.iter().filter(leads)) {
+    let marker = |hsm: &HsmDescription| RestartMarker::of(cluster_dir, &hsm.hsm_id);
+    let mut order: Vec<_> = hsms.iter().collect();
+    // An unfinished restart comes first: no other HSM may stop while that one may be exiting.
+    order.sort_by_cached_key(|hsm| (!marker(hsm).exists(), hsm.hsm_id == status.leader));
+    for hsm in order {
         let prepare = || {
             supervisor::check_token_opens(cluster_dir, &description.seal, hsm)?;
             wait_until_dispensable(cluster_dir, hsms, hsm)?;
@@ -44,8 +81,17 @@ pub fn rolling_restart(
         };
         let id = &hsm.hsm_id;
         let before = prepare().map_err(stopped(format!("before restarting {id}")))?;
-        let after = restart(cluster_dir, description, hsm)
-            .and_then(|()| wait_until_ready())
+        let restart = || {
+            driver::of(cluster_dir, hsm).stop()?;
+            start(cluster_dir, description, hsm)?;
+            wait_until_ready()
+        };
+        let restarted = match cluster_dir.deployment() {
+            // The control plane starts its own HSMs, and knows which ones it has stopped on purpose.
+            DeploymentMode::ControlPlane => restart(),
+            _ => marker(hsm).hold_during(restart),
+        };
+        let after = restarted
             .and_then(|()| driver::status(cluster_dir, hsm))
             .map_err(stopped(format!("at the restart of {id}")))?;
         report_restart(&after, before.release(), progress);
@@ -60,13 +106,12 @@ pub fn report_restart(status: &StatusReply, old: &str, progress: &Progress) {
     progress.push("restarted", json!({ "hsm-id": id, "version": new, "previous-version": old }));
 }
 
-fn restart(
+fn start(
     cluster_dir: &ClusterDir,
     description: &ClusterDescription,
     hsm: &HsmDescription,
 ) -> Result {
     let driver = driver::of(cluster_dir, hsm);
-    driver.stop()?;
     let start = || driver.start(description, false);
     // The control plane may have been as quick: then the second look finds it running.
     let started = start().or_else(|_| start());
