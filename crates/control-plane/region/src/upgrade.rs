@@ -52,27 +52,37 @@ fn restart_services(
     description: &ClusterDescription,
     progress: &Progress,
 ) -> Vec<Error> {
-    let mut results = Vec::new();
-    let marker = RestartMarker::of(region, "control");
-    if control::is_running(region) || marker.exists() {
-        results.push(marker.hold_during(|| {
-            control::stop(region)?;
-            control::start(region, description, false, progress)
-        }));
+    let api = restart_service(region, "control", control::is_running(region), || {
+        control::stop(region)?;
+        control::start(region, description, false, progress)
+    });
+    let gateways = LocalGateway::all(region).map(|gateway| {
+        restart_service(region, gateway.kind.command(), gateway.is_running(), || {
+            gateway.stop()?;
+            match gateway.kind {
+                GatewayKind::Kms => kms::start(region, description, None, false, progress),
+                GatewayKind::Kmip => kmip::start(region, description, None, false, progress),
+            }
+        })
+    });
+    std::iter::once(api).chain(gateways).filter_map(Result::err).collect()
+}
+
+fn restart_service(
+    region: &Region,
+    name: &str,
+    is_running: bool,
+    restart: impl Fn() -> Result,
+) -> Result {
+    let marker = RestartMarker::of(region, name);
+    if is_running {
+        marker.hold_during(restart)
+    } else if marker.exists() {
+        // The earlier upgrade's process may still be starting, and get the port first. The second attempt finds it.
+        marker.hold_during(|| restart().or_else(|_| restart()))
+    } else {
+        Ok(())
     }
-    for gateway in LocalGateway::all(region) {
-        let marker = RestartMarker::of(region, gateway.kind.command());
-        if gateway.is_running() || marker.exists() {
-            results.push(marker.hold_during(|| {
-                gateway.stop()?;
-                match gateway.kind {
-                    GatewayKind::Kms => kms::start(region, description, None, false, progress),
-                    GatewayKind::Kmip => kmip::start(region, description, None, false, progress),
-                }
-            }));
-        }
-    }
-    results.into_iter().filter_map(Result::err).collect()
 }
 
 /// Raises the level of the directory's own cluster, whose HSMs something else has restarted with the new version.
