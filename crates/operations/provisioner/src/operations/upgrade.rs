@@ -52,7 +52,8 @@ pub fn resume_restarts(
         .map_err(stopped("at the restart that was unfinished".into()))
 }
 
-/// Restarts each HSM when all others are well; the leader last, so that it hands over once.
+/// Restarts each HSM when all others are well. The leader is last, so that it hands over once, unless it is one of the
+/// [`pending_restarts`].
 ///
 /// # Errors
 /// Before a restart that would cost the majority, and at the first HSM that does not come back.
