@@ -45,6 +45,20 @@ fn no_call_fails_while_the_hsm_is_killed_and_started_again() {
     module.finalize().expect("C_Finalize");
 }
 
+#[test]
+fn search_finds_session_key_after_restart_while_idle() {
+    let region = Region::up("restart-idle");
+    let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
+    let session = module.session().expect("a session");
+    let key = module.aes_key(session, false).expect("a session key");
+    kill_hard(region.process());
+    region.start();
+    // After two idle seconds, the client replaces a closed connection before any request fails on it.
+    std::thread::sleep(Duration::from_millis(2100));
+    assert!(module.find_all(session, &[]).expect("a search").contains(&key));
+    module.finalize().expect("C_Finalize");
+}
+
 /// Signs, verifies and encrypts until told to stop; each call must succeed.
 fn work(module: &Module, keys: Keys, done: &AtomicU64, stop: &AtomicBool) {
     let session = module.session().expect("a session");

@@ -21,7 +21,10 @@ use crate::{
         RetryState,
     },
     lock::try_lock,
-    pkcs11::{CKR_KEY_HANDLE_INVALID, CKR_OBJECT_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN},
+    pkcs11::{
+        CKR_KEY_HANDLE_INVALID, CKR_OBJECT_HANDLE_INVALID, CKR_UNWRAPPING_KEY_HANDLE_INVALID,
+        CKR_USER_NOT_LOGGED_IN, CKR_WRAPPING_KEY_HANDLE_INVALID,
+    },
     state::{
         login::{self, Login, LoginGeneration},
         session_objects::{DestroyedObject, PendingUpdates, needs_objects},
@@ -39,6 +42,12 @@ use crate::{
 
 /// How long a program that ends waits for an HSM's answer.
 const EXIT_LOGOUT_TIMEOUT: Duration = Duration::from_millis(500);
+const INVALID_HANDLE_CODES: [u64; 4] = [
+    CKR_OBJECT_HANDLE_INVALID,
+    CKR_KEY_HANDLE_INVALID,
+    CKR_WRAPPING_KEY_HANDLE_INVALID,
+    CKR_UNWRAPPING_KEY_HANDLE_INVALID,
+];
 
 impl ClientState {
     /// Runs a request under a new sequence.
@@ -237,6 +246,9 @@ impl ClientState {
         generation: LoginGeneration,
         login: Option<&Login>,
     ) -> Result<(), RequestFailure> {
+        if connection.attached.is_none() {
+            connection.may_lack_objects = !self.objects.is_empty();
+        }
         let ticket = login.map(Login::ticket).unwrap_or_default();
         if let Some(done) = connection.implicit_attach.take().filter(|done| *done.ticket == ticket)
         {
@@ -279,6 +291,11 @@ impl ClientState {
             Some(Operation::SetAttributes(set)) => {
                 self.objects.set_destroyable(&[set.handle], false)
             }
+            // Other requests fail if their object is missing, and are repeated. A search would just leave it out.
+            Some(Operation::FindObjects(_)) if connection.may_lack_objects => {
+                connection.may_lack_objects = false;
+                connection.target.objects.invalidate();
+            }
             _ => {}
         }
         let needs_objects = request.operation.as_ref().is_some_and(needs_objects);
@@ -286,8 +303,7 @@ impl ClientState {
             self.sync_objects(connection)?;
         }
         let mut reply = self.exchange_logged_in(connection, request)?;
-        let missing = [CKR_OBJECT_HANDLE_INVALID, CKR_KEY_HANDLE_INVALID].contains(&reply.status);
-        if missing && needs_objects {
+        if INVALID_HANDLE_CODES.contains(&reply.status) && needs_objects {
             // The HSM may have been restarted behind connections that were idle.
             connection.target.objects.invalidate();
             if self.objects.is_behind(&connection.target.objects) {

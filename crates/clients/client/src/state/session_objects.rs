@@ -4,8 +4,8 @@
 //! key of the login: the client can't read them, and they are of no use to anybody else.
 //!
 //! Changes are numbered, and [`SyncProgress`] records how far each HSM has come. An HSM gets the later changes before
-//! its next request that needs objects. One that may have lost its memory starts again from 0; restoring an object
-//! twice is harmless.
+//! its next request that needs objects, except for objects that only it has. One that may have lost its memory starts
+//! again from 0, and gets them all; restoring an object twice is harmless.
 //!
 //! Threads update an HSM side by side, so a copy can arrive after its object was destroyed. Each object therefore knows
 //! the HSMs that may have it from before it is sent. They all get its destruction, and then refuse late copies.
@@ -142,6 +142,8 @@ pub(crate) struct PendingUpdates {
 
 /// What an HSM has once it has taken a [`PendingUpdates`].
 pub(crate) struct SentUpdates {
+    /// The HSM's progress when the updates were selected.
+    known: u64,
     change: u64,
     /// The handle and session of each restored object.
     objects: Vec<(u64, u64)>,
@@ -151,6 +153,10 @@ impl SessionObjectCache {
     /// Whether an HSM lacks something. Two atomic loads.
     pub(crate) fn is_behind(&self, hsm: &SyncProgress) -> bool {
         hsm.known.load(Ordering::Acquire) < self.changes.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.state).objects.is_empty()
     }
 
     /// Keeps objects from a reply of an HSM.
@@ -180,9 +186,10 @@ impl SessionObjectCache {
     pub(crate) fn defer_destruction(&self, handle: u64, hsm: &SyncProgress) -> bool {
         let (mut state, mut deferred) = (lock(&self.state), lock(&hsm.deferred));
         let is_safe = deferred.len() < DEFERRED_DESTRUCTIONS_MAX
-            && state.objects.get(&handle).is_some_and(|object| {
-                object.is_destroyable && !object.copied && object.holders == [hsm.id]
-            });
+            && state
+                .objects
+                .get(&handle)
+                .is_some_and(|object| object.is_destroyable && object.is_only_on(hsm.id));
         if is_safe {
             state.remove(handle);
             state.destroyed.insert(handle);
@@ -249,8 +256,13 @@ impl SessionObjectCache {
         let mut state = lock(&self.state);
         let known = hsm.known.load(Ordering::Acquire);
         let gone = state.gone.get(&hsm.id).into_iter().flat_map(HashMap::values).copied().collect();
+        // An HSM lacks its own objects only if it has lost its memory. Sending one back would queue its destruction, so
+        // the HSM would be behind again for the next one, and for each after that.
+        let is_missing = |object: &CachedObject| {
+            known == 0 || (object.change > known && !object.is_only_on(hsm.id))
+        };
         let mut later: Vec<(&u64, &mut CachedObject)> =
-            state.objects.iter_mut().filter(|(_, object)| object.change > known).collect();
+            state.objects.iter_mut().filter(|(_, object)| is_missing(object)).collect();
         let objects = later.iter().map(|(handle, object)| (**handle, object.session)).collect();
         later.sort_by_key(|(_, object)| object.change);
         let mut restore: Vec<RestoreObjects> = Vec::new();
@@ -272,7 +284,7 @@ impl SessionObjectCache {
                 });
             }
         }
-        let sent = SentUpdates { change: self.changes.load(Ordering::Acquire), objects };
+        let sent = SentUpdates { known, change: self.changes.load(Ordering::Acquire), objects };
         PendingUpdates { gone, restore, sent }
     }
 
@@ -282,7 +294,10 @@ impl SessionObjectCache {
         if let Some(gone) = state.gone.get_mut(&hsm.id) {
             gone.retain(|_, gone| gone.change > sent.change);
         }
-        hsm.known.fetch_max(sent.change, Ordering::AcqRel);
+        // After an invalidation in the meantime, the HSM needs more than it has just got.
+        let _ = hsm.known.fetch_update(Ordering::AcqRel, Ordering::Acquire, |known| {
+            (known >= sent.known).then_some(known.max(sent.change))
+        });
         // A faster thread may have delivered a destruction before our copy arrived. An HSM refuses late copies only for
         // a while, and an older version not at all. While the memory is full, a missing object may be alive.
         let change = self.next_change();
@@ -363,6 +378,11 @@ impl CacheState {
 }
 
 impl CachedObject {
+    /// Whether this HSM made it, and it was never sent anywhere.
+    fn is_only_on(&self, hsm: HsmId) -> bool {
+        !self.copied && self.holders == [hsm]
+    }
+
     fn add_holder(&mut self, hsm: HsmId) {
         if !self.holders.contains(&hsm) {
             self.holders.push(hsm);
@@ -381,6 +401,8 @@ pub(crate) fn needs_objects(operation: &Operation) -> bool {
         Operation::DestroyObject(m) => is_session_object(m.handle),
         Operation::GetAttributes(m) => is_session_object(m.handle),
         Operation::SetAttributes(m) => is_session_object(m.handle),
+        Operation::KeyInfo(m) => is_session_object(m.handle),
+        Operation::AttestKey(m) => is_session_object(m.handle),
         Operation::CopyObject(m) => is_session_object(m.handle),
         Operation::Sign(m) => is_session_object(m.handle),
         Operation::Verify(m) => is_session_object(m.handle),
@@ -476,6 +498,42 @@ mod tests {
         assert!(!objects.is_behind(&there));
         objects.keep(vec![object(1, 1, 2)], &there);
         assert_eq!(restored(&objects.pending_updates(&here)), [(1, 2)]);
+    }
+
+    #[test]
+    fn object_is_not_sent_back_to_its_source_unless_invalidated() {
+        let (objects, here, there) =
+            (SessionObjectCache::default(), SyncProgress::default(), SyncProgress::default());
+        for (number, source) in [(1, &here), (2, &there), (3, &here)] {
+            objects.keep(vec![object(number, 1, 1)], source);
+        }
+        let updates = objects.pending_updates(&here);
+        assert_eq!(restored(&updates), [(2, 1)]);
+        here.invalidate();
+        objects.delivered(&here, &updates.sent);
+        assert_eq!(restored(&objects.pending_updates(&here)), [(1, 1), (2, 1), (3, 1)]);
+    }
+
+    #[test]
+    fn destructions_are_deferred_again_after_a_change_of_hsm() {
+        let (objects, first, second) =
+            (SessionObjectCache::default(), SyncProgress::default(), SyncProgress::default());
+        // Makes, uses and destroys a key. Returns whether the destruction was deferred.
+        let use_once = |number, hsm| {
+            let handle = SESSION_HANDLE_BIT | number;
+            objects.keep(vec![object(number, 1, 1)], hsm);
+            objects.set_destroyable(&[handle], true);
+            objects.delivered(hsm, &objects.pending_updates(hsm).sent);
+            let is_deferred = objects.defer_destruction(handle, hsm);
+            if !is_deferred {
+                objects.destroyed(handle, hsm);
+            }
+            is_deferred
+        };
+        assert!(use_once(1, &first));
+        use_once(2, &second);
+        assert!(use_once(3, &second) && !objects.is_behind(&second));
+        assert!(use_once(4, &first) && !objects.is_behind(&first));
     }
 
     #[test]

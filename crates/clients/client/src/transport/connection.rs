@@ -181,6 +181,8 @@ pub(crate) struct Connection {
     pub(crate) attached: Option<LoginGeneration>,
     /// Whether that was with a ticket.
     pub(crate) with_ticket: bool,
+    /// It is newer than some session objects, so its HSM may have lost them unnoticed.
+    pub(crate) may_lack_objects: bool,
     /// Replaces the next Attach, if that has the same ticket.
     pub(crate) implicit_attach: Option<ImplicitAttach>,
     /// An internal request has failed after the application got its answer. Its reply may still arrive.
@@ -258,6 +260,7 @@ impl Connection {
             binding,
             attached: None,
             with_ticket: false,
+            may_lack_objects: false,
             implicit_attach: None,
             is_unusable: false,
             last_used: now,

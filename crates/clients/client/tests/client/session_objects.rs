@@ -6,12 +6,15 @@ use std::{
     thread,
 };
 
-use cryptoki_sys::CKR_OBJECT_HANDLE_INVALID;
+use cryptoki_sys::{
+    CKR_OBJECT_HANDLE_INVALID, CKR_UNWRAPPING_KEY_HANDLE_INVALID, CKR_WRAPPING_KEY_HANDLE_INVALID,
+};
 use strongroom_wire::{
     SESSION_HANDLE_BIT,
     message::{
-        CloseSession, DestroyObject, FindObjects, FoundReply, GenerateKey, ObjectReply, Operation,
-        Outcome, Reply, SessionObject, SetAttributes, Sign,
+        AttestKey, CloseSession, DestroyObject, FindObjects, FoundReply, GenerateKey, KeyInfo,
+        ObjectReply, Operation, Outcome, Reply, SessionObject, SetAttributes, Sign, UnwrapKey,
+        WrapKey,
     },
 };
 
@@ -55,6 +58,18 @@ fn cluster() -> (Cluster, Arc<Memory>) {
                 answer(None)
             }
             Operation::Sign(_) | Operation::DestroyObject(_) => refuse(CKR_OBJECT_HANDLE_INVALID),
+            Operation::WrapKey(wrap) if !memory.contains_key(&wrap.wrapping_handle) => {
+                refuse(CKR_WRAPPING_KEY_HANDLE_INVALID)
+            }
+            Operation::UnwrapKey(unwrap) if !memory.contains_key(&unwrap.wrapping_handle) => {
+                refuse(CKR_UNWRAPPING_KEY_HANDLE_INVALID)
+            }
+            Operation::KeyInfo(KeyInfo { handle })
+            | Operation::AttestKey(AttestKey { handle, .. })
+                if !memory.contains_key(handle) =>
+            {
+                refuse(CKR_OBJECT_HANDLE_INVALID)
+            }
             Operation::CloseSession(_) => {
                 memory.retain(|_, (session, _)| *session != seen.session);
                 answer(None)
@@ -144,6 +159,23 @@ fn an_hsm_that_lost_its_memory_gets_the_objects_again() {
     client.call(1, sign(handle)).unwrap();
     assert_eq!(cluster.requests("RestoreObjects").len(), 1);
     assert_eq!(cluster.requests("Sign").len(), 2);
+}
+
+#[test]
+fn wrapping_and_key_queries_restore_lost_objects() {
+    let (cluster, memory) = cluster();
+    let client = cluster.open();
+    let handle = make(&client, 1);
+    for operation in [
+        Operation::WrapKey(WrapKey { wrapping_handle: handle, ..WrapKey::default() }),
+        Operation::UnwrapKey(UnwrapKey { wrapping_handle: handle, ..UnwrapKey::default() }),
+        Operation::KeyInfo(KeyInfo { handle }),
+        Operation::AttestKey(AttestKey { handle, ..AttestKey::default() }),
+    ] {
+        memory.lock().unwrap().iter_mut().for_each(BTreeMap::clear);
+        client.call(1, operation).unwrap();
+    }
+    assert_eq!(cluster.requests("RestoreObjects").len(), 4);
 }
 
 #[test]
