@@ -78,6 +78,11 @@ impl Error {
         Self::caller(CKR_ARGUMENTS_BAD, message)
     }
 
+    /// The outcome under the request's sequence number is that of another operation.
+    pub(crate) fn sequence_reused() -> Self {
+        Self::arguments("another request already used this sequence number")
+    }
+
     /// The mechanism's parameter is not what the mechanism takes.
     pub(crate) fn parameter(message: impl Into<String>) -> Self {
         Self::caller(CKR_MECHANISM_PARAM_INVALID, message)

@@ -168,7 +168,7 @@ impl Connection {
         self.require_cloudhsm("only CloudHSM clusters support quorum tokens")?;
         let approval_data = match self.remembered()? {
             Some(strongroom_vault::Outcome::TokenGenerated(data)) => data,
-            Some(_) => return Err(Error::Bug("token")),
+            Some(_) => return Err(Error::sequence_reused()),
             None => {
                 let service = requested_service(request.service)?;
                 let key = match service.is_of_key() {
@@ -185,7 +185,7 @@ impl Connection {
                 let generate = Command::GenerateToken { service, key, nonce };
                 match self.change(generate)? {
                     strongroom_vault::Outcome::TokenGenerated(data) => data,
-                    _ => return Err(Error::Bug("token")),
+                    _ => return Err(Error::sequence_reused()),
                 }
             }
         };
@@ -364,7 +364,7 @@ impl Connection {
             strongroom_vault::Outcome::TrustAnchorRegistered(new) => {
                 Ok(self.trust_anchors_of(|reference| reference == new))
             }
-            _ => Err(Error::Bug("expected the new trust anchor's reference")),
+            _ => Err(Error::sequence_reused()),
         }
     }
 

@@ -66,7 +66,7 @@ impl Connection {
         };
         match made[..] {
             [copy] => Ok(Some(copy)),
-            _ => Err(Error::arguments("another request already used this sequence number")),
+            _ => Err(Error::sequence_reused()),
         }
     }
 }

@@ -303,15 +303,14 @@ impl Connection {
         let is_token: Vec<bool> =
             metas.iter().map(|meta| meta.flags.contains(AttributeFlags::TOKEN)).collect();
         let tokens = is_token.iter().filter(|token| **token).count();
-        let other = || Error::arguments("another request already used this sequence number");
         let retry_only = self.request.header.retry_only;
-        let first_run = || if retry_only { Err(other()) } else { Ok(None) };
+        let first_run = || if retry_only { Err(Error::sequence_reused()) } else { Ok(None) };
         let token = match tokens {
             0 => Vec::new(),
             _ => match self.remembered()? {
                 None => return first_run(),
                 Some(Outcome::Created(made)) if made.len() == tokens => made,
-                Some(_) => return Err(other()),
+                Some(_) => return Err(Error::sequence_reused()),
             },
         };
         let session = if tokens == metas.len() {
@@ -319,7 +318,7 @@ impl Connection {
         } else {
             match self.client()?.objects.made_for(sequence) {
                 Some(made) if made.len() + tokens == metas.len() => made,
-                Some(_) => return Err(other()),
+                Some(_) => return Err(Error::sequence_reused()),
                 None if tokens == 0 => return first_run(),
                 None => bail!(
                     CKR_FUNCTION_FAILED,
@@ -415,12 +414,11 @@ impl Connection {
             None => Command::CreateObjects { objects: token },
         };
         let token = match self.change(create) {
-            Ok(Outcome::Created(made)) => made,
-            Ok(_) => return Err(Error::Bug("creation")),
-            Err(error) => {
+            Ok(Outcome::Created(made)) if made.len() == contents.len() => made,
+            failed => {
                 // If one half of a pair fails, undo the other.
                 self.client()?.objects.roll_back(call.sequence, &session);
-                return Err(error);
+                return Err(failed.err().unwrap_or_else(Error::sequence_reused));
             }
         };
         for (handle, (id, content)) in token.iter().zip(contents) {

@@ -364,9 +364,10 @@ impl Connection {
     ) -> Result<Option<message::Outcome>, Error> {
         self.require_cloudhsm("only CloudHSM clusters support replication")?;
         match self.remembered()? {
-            Some(Outcome::Created(made)) => {
+            Some(Outcome::Created(made)) if made.len() == 1 => {
                 return crate::keys::create::object_reply(&made).map(Some);
             }
+            Some(Outcome::Created(_)) => return Err(Error::sequence_reused()),
             Some(_) => return Ok(None),
             None => {}
         }
@@ -446,7 +447,7 @@ impl Connection {
             Outcome::Created(made) if made.len() == 1 => {
                 Ok(message::Outcome::Object(ObjectReply { handle: made[0].0 }))
             }
-            _ => Err(Error::Bug("expected one handle for the replicated key")),
+            _ => Err(Error::sequence_reused()),
         }
     }
 

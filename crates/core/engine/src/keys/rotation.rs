@@ -29,7 +29,7 @@ impl Connection {
     pub(crate) fn rotate_key(&mut self, request: RotateKey) -> Result<message::Outcome, Error> {
         let made = match self.remembered()? {
             Some(Outcome::Created(made)) => made,
-            Some(_) => bail!("another request already used this sequence number"),
+            Some(_) => return Err(Error::sequence_reused()),
             None => {
                 let VisibleObject::Token(object) = self.object(Handle(request.handle))? else {
                     bail!("cannot rotate a session key: use a token key");
@@ -40,7 +40,7 @@ impl Connection {
                 let keys = self.engine.successors(&object)?;
                 match self.change(Command::RotateKeys { keys })? {
                     Outcome::Created(made) => made,
-                    _ => return Err(Error::Bug("rotation")),
+                    _ => return Err(Error::sequence_reused()),
                 }
             }
         };
@@ -49,7 +49,8 @@ impl Connection {
                 public_handle: public.0,
                 private_handle: private.0,
             })),
-            _ => create::object_reply(&made),
+            [_] => create::object_reply(&made),
+            _ => Err(Error::sequence_reused()),
         }
     }
 

@@ -52,9 +52,7 @@ impl Connection {
     fn encapsulated_before(&mut self, made: &[Handle]) -> Result<Outcome, Error> {
         let [handle] = made else { return Err(Error::Bug("expected one handle")) };
         let content = self.object(*handle)?.content(self)?;
-        let ciphertext = content
-            .given(ENCAPSULATED)
-            .ok_or_else(|| Error::arguments("another request already used this sequence number"))?;
+        let ciphertext = content.given(ENCAPSULATED).ok_or_else(Error::sequence_reused)?;
         let ciphertext = ciphertext.to_vec();
         Ok(Outcome::Encapsulated(EncapsulatedReply { handle: handle.0, ciphertext }))
     }

@@ -102,3 +102,23 @@ fn an_hsm_that_is_behind_catches_up_before_it_answers() {
     there.seen_index = alice.seen_index;
     assert_eq!(there.attribute(key, CKA_LABEL).unwrap(), b"after");
 }
+
+#[test]
+fn reused_sequence_number_is_a_caller_error() {
+    let hsm = Hsm::active();
+    let mut alice = hsm.alice();
+    let first = alice.send(70, p256());
+    assert_eq!(first.status, CKR_OK);
+    let replies = [
+        aes(&[]),
+        Operation::InsertMasked(Default::default()),
+        Operation::GenerateQuorumToken(Default::default()),
+        Operation::RegisterTrustAnchor(Default::default()),
+    ]
+    .map(|operation| alice.send(70, operation));
+    assert_eq!(
+        replies.each_ref().map(|reply| (reply.status, reply.message.as_str())),
+        [(CKR_ARGUMENTS_BAD, "another request already used this sequence number"); 4]
+    );
+    assert_eq!(alice.send(70, p256()).outcome, first.outcome);
+}
