@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cryptoki_sys::{CKR_FUNCTION_NOT_SUPPORTED, CKR_MECHANISM_INVALID};
 use serde_json::{Value, json};
+use strongroom_client::softhsm2::MODULE_NAME;
 use strongroom_tests::{Scratch, program, release};
 
 use crate::kmip::RoundProcess;
@@ -24,6 +25,9 @@ const ROUNDS_DEFAULT: usize = 21;
 const SERIES_MAX: usize = 5;
 /// A row that would then fail gets these too, without an early stop. Among so many rows, some intervals miss by chance.
 const FINAL_SERIES: usize = 20;
+/// The rounds on one HSM rotate among copies of the programs, about this many for all versions together. One copy can
+/// be slower than an identical one in every round, which more rounds don't average out.
+const COPIES_TOTAL: usize = 10;
 const ROUND_MS: u64 = 80;
 /// Several times as long as a store's checkpoint, which one round may leave to the next.
 const DISK_ROUND_MS: u64 = 500;
@@ -101,6 +105,20 @@ impl ProgramVersion {
         };
         Ok(Self { name: name.to_owned(), folder })
     }
+
+    /// Copies the program and its PKCS#11 modules to a new folder.
+    fn copy(&self) -> Result<Scratch, String> {
+        let copy = Scratch::new("bench-programs");
+        for name in ["strongroom", "libstrongroom_pkcs11.so", MODULE_NAME] {
+            let file = self.folder.join(name);
+            // The first releases lack the drop-in module.
+            if name != MODULE_NAME || file.exists() {
+                std::fs::copy(&file, copy.file(name))
+                    .map_err(|e| format!("copying {}: {e}", file.display()))?;
+            }
+        }
+        Ok(copy)
+    }
 }
 
 impl ReleaseComparison {
@@ -129,32 +147,34 @@ impl ReleaseComparison {
         self.names.is_empty() || self.names.iter().any(|name| row.contains(name))
     }
 
-    fn fields(&self, hsms: usize) -> Result<Vec<Field>, String> {
-        self.versions.iter().map(|version| Field::of(&version.folder, hsms)).collect()
-    }
-
     fn one_hsm(&mut self) -> Result<(), String> {
-        let fields = self.fields(1)?;
+        let per_version = COPIES_TOTAL.div_ceil(self.versions.len());
+        let versions = self.versions.iter().flat_map(|version| vec![version; per_version]);
+        let copies = versions.map(ProgramVersion::copy).collect::<Result<Vec<_>, _>>()?;
+        let fields = start_fields(copies.iter().map(Scratch::path), 1)?;
+        let by_version: Vec<_> = fields.chunks(per_version).collect();
         let is_own = |side: &Side| fields[0].has_own(*side);
         // Before the rows that fill the tokens with keys.
         for side in TOKENS.into_iter().filter(is_own) {
-            let field = |at: usize| Some(&fields[at]).filter(|field| field.has_own(side));
             self.row(&format!("short programs, 8, {}", side.name()), |at| {
-                let Some(field) = field(at) else { return Ok(None) };
-                programs::generate_key(field, side)?;
-                Ok(Some(Box::new(move || {
-                    programs::storm(field, side, Duration::from_millis(LONG_ROUND_MS))
-                })))
+                round_robin(by_version[at], side, |field| {
+                    programs::generate_key(field, side)?;
+                    Ok(Some(Box::new(move || {
+                        programs::storm(field, side, Duration::from_millis(LONG_ROUND_MS))
+                    })))
+                })
             })?;
             self.row(&format!("knot, 1, {}", side.name()), |at| {
-                let Some(field) = field(at) else { return Ok(None) };
-                Ok(Some(Box::new(move || programs::knot(field, side, 1, KNOT_NAMES))))
+                round_robin(by_version[at], side, |field| {
+                    Ok(Some(Box::new(move || programs::knot(field, side, 1, KNOT_NAMES))))
+                })
             })?;
         }
         for &(work, threads, sides) in ROWS {
             for side in sides.iter().copied().filter(is_own) {
                 let name = format!("{}, {threads}, {}", work.name(), side.name());
-                self.row(&name, |at| module_runner(&fields[at], side, work, threads))?;
+                let prepare = |field| module_runner(field, side, work, threads);
+                self.row(&name, |at| round_robin(by_version[at], side, prepare))?;
             }
         }
         Ok(())
@@ -164,7 +184,7 @@ impl ReleaseComparison {
         let rows = [Work::Rsa2048, Work::P256, Work::DurableKey]
             .map(|work| (format!("{}, 16, cluster of 3", work.name()), work));
         if rows.iter().any(|(name, _)| self.is_wanted(name)) {
-            let fields = self.fields(3)?;
+            let fields = start_fields(self.versions.iter().map(|version| &*version.folder), 3)?;
             for (name, work) in rows {
                 self.row(&name, |at| module_runner(&fields[at], Side::Strongroom, work, 16))?;
             }
@@ -301,15 +321,38 @@ fn run_series(
     Ok(())
 }
 
+fn start_fields<'a>(
+    folders: impl Iterator<Item = &'a Path>,
+    hsms: usize,
+) -> Result<Vec<Field>, String> {
+    folders.map(|folder| Field::of(folder, hsms)).collect()
+}
+
+/// Runs each round on the next of one version's fields. Returns `None` if the version lacks the side or the feature.
+fn round_robin<'a>(
+    fields: &'a [Field],
+    side: Side,
+    prepare: impl Fn(&'a Field) -> Result<Option<RoundRunner<'a>>, String>,
+) -> Result<Option<RoundRunner<'a>>, String> {
+    let mut runners = Vec::new();
+    for field in fields.iter().filter(|field| field.has_own(side)) {
+        runners.extend(prepare(field)?);
+    }
+    if runners.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Box::new(move || {
+        runners.rotate_left(1);
+        runners[0]()
+    })))
+}
+
 fn module_runner(
     field: &Field,
     side: Side,
     work: Work,
     threads: usize,
 ) -> Result<Option<RoundRunner<'_>>, String> {
-    if !field.has_own(side) {
-        return Ok(None);
-    }
     let ms = if work == Work::DurableKey { DISK_ROUND_MS } else { ROUND_MS };
     match field.round(side, work, threads, ms) {
         Ok(_) => Ok(Some(Box::new(move || rate(&field.round(side, work, threads, ms)?)))),

@@ -224,6 +224,8 @@ impl Field {
         let mut command = Command::new(name);
         // The fault benchmarks set it in this process.
         command.env_remove("STRONGROOM_CONFIG");
+        // Each module must start the program beside it, which is of its own version.
+        command.env_remove("STRONGROOM_BIN");
         let (mut module, mut pin) =
             (self.programs.join("libstrongroom_pkcs11.so").display().to_string(), USER_PIN);
         match side {
