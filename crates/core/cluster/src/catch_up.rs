@@ -1,4 +1,4 @@
-//! Tracks how old a node's state is, from its start, a cut-off or a freeze until it has the entries that it missed.
+//! Tracks how old a node's state is, from its start, a cut-off, a freeze or a long lag until it has the missed entries.
 //!
 //! Contact with the majority returns with the first heartbeat, and the entries may take much longer. Until then the
 //! node still has keys and logins that the cluster has destroyed, so the cut-off policy must go on counting.
@@ -14,6 +14,7 @@ use strongroom_wire::limits::CUT_OFF_MS;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::lag::LagMeter;
 use crate::options::Clock;
 use crate::{lock, ms};
 
@@ -31,6 +32,7 @@ struct ContactGap {
 pub(crate) struct CatchUpTracker {
     /// `None` once it has.
     gap: Mutex<Option<ContactGap>>,
+    lag: Mutex<LagMeter>,
     /// The state's age at the last tick, or 0 if it is current. Each key use reads it.
     age_ms: AtomicU64,
     /// The wall clock finds a freeze, because the monotonic one stands still while a machine is suspended. If somebody
@@ -47,6 +49,7 @@ impl CatchUpTracker {
         let gap = ContactGap { from: Instant::now(), until: Instant::now() };
         Self {
             gap: Mutex::new(Some(gap)),
+            lag: Mutex::new(LagMeter::new()),
             age_ms: 1.into(),
             last_tick_ms: clock().into(),
             clock,
@@ -64,6 +67,20 @@ impl CatchUpTracker {
 
     fn since_last_tick(&self, now_ms: u64) -> Duration {
         Duration::from_millis(now_ms.saturating_sub(self.last_tick_ms.load(Ordering::Acquire)))
+    }
+
+    /// A leader that heard a majority `silence` ago has committed `count` entries.
+    pub(crate) fn heard_commit(&self, count: u64, silence: Duration) {
+        lock(&self.lag).record(count, silence);
+    }
+
+    /// Opens a gap if the `applied` entries are too far behind the leader's. Distant and slow members get an `allowance`.
+    pub(crate) fn check_lag(&self, applied: u64, silence: Duration, allowance: Duration) {
+        let mut gap = lock(&self.gap);
+        if let Some(from) = lock(&self.lag).overdue_since(applied, silence, GAP_MIN + allowance) {
+            // Unlike a silence, a lag does not void the round under way, which waits for these very entries.
+            gap.get_or_insert(ContactGap { from, until: from });
+        }
     }
 
     /// Updates the age, given the majority's `silence`. Asks for a round if one may succeed.
@@ -89,6 +106,7 @@ impl CatchUpTracker {
     /// a healthy node lags. Distant and slow members get an `allowance`.
     pub(crate) fn confirmed(&self, began: Instant, allowance: Duration) {
         let mut gap = lock(&self.gap);
+        lock(&self.lag).was_current_at(began);
         if gap.is_none_or(|gap| began < gap.until) {
             return;
         }
@@ -143,6 +161,27 @@ mod tests {
         tracker.tick(NONE);
         tracker.confirmed(began, NONE);
         assert_eq!(tracker.stale_for(), Some(50 * SECOND));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lag_beyond_the_allowance_counts_until_a_round_succeeds() {
+        let (tracker, _) = started();
+        tracker.confirmed(Instant::now(), NONE);
+        let age_after_heartbeat = |committed, applied| {
+            tracker.heard_commit(committed, NONE);
+            tracker.check_lag(applied, NONE, SECOND);
+            tracker.tick(NONE);
+            tracker.stale_for()
+        };
+        advance(SECOND).await;
+        assert_eq!(age_after_heartbeat(5, 4), None);
+        advance(SECOND).await;
+        let began = Instant::now();
+        assert_eq!(age_after_heartbeat(6, 4), Some(2 * SECOND));
+        advance(SECOND).await;
+        assert_eq!(age_after_heartbeat(7, 4), Some(3 * SECOND));
+        tracker.confirmed(began, SECOND);
+        assert_eq!(age_after_heartbeat(7, 5), None);
     }
 
     #[tokio::test(start_paused = true)]

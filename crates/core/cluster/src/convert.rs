@@ -61,6 +61,7 @@ pub(crate) fn to_append(
         kept: kept.as_ref().map(to_wire_log_id),
         silence_ms,
         is_keepalive: false,
+        committed_count: 0,
     }
 }
 
@@ -151,6 +152,7 @@ mod tests {
             kept: None,
             silence_ms: 7,
             is_keepalive: false,
+            committed_count: 0,
         }
     }
 

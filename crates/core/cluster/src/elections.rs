@@ -112,7 +112,7 @@ impl ElectionDriver {
                 continue;
             }
             if leads {
-                self.keepalives.send_due(&self.shared, &metrics, &vote);
+                self.keepalives.send_due(&self.shared, &metrics, &vote, self.log.committed());
                 self.heartbeat(&metrics).await;
                 continue;
             }
@@ -140,6 +140,8 @@ impl ElectionDriver {
         };
         // No contact since the start counts as cut off from the start.
         let silence = silence.unwrap_or_else(|| self.started.elapsed().max(GAP_MIN));
+        let applied = *self.shared.applied.borrow();
+        self.shared.catch_up.check_lag(applied, silence, self.shared.majority_allowance());
         self.shared.catch_up.tick(silence);
         let silence = ms(silence);
         self.shared.silence_ms.store(silence, Ordering::Release);

@@ -155,7 +155,7 @@ impl PeerHandler {
 
     async fn append(&self, from: u64, append: AppendEntries) -> Result<PeerResult, Error> {
         let (kept, silence) = (append.kept, Duration::from_millis(append.silence_ms));
-        let is_keepalive = append.is_keepalive;
+        let (is_keepalive, committed_count) = (append.is_keepalive, append.committed_count);
         let request = from_append(append)?;
         if request.vote.leader_id.node_id != from || !request.vote.committed {
             return Err(Error::Peer(
@@ -169,6 +169,9 @@ impl PeerHandler {
             self.shared.contacts.heard_leader(silence);
             let committed = request.leader_commit.map_or(0, |id| id.index);
             self.shared.leader_committed.fetch_max(committed, Ordering::AcqRel);
+            let count =
+                request.leader_commit.map_or(committed_count, |id| id.index.saturating_add(1));
+            self.shared.catch_up.heard_commit(count, silence);
         }
         if is_keepalive {
             return Ok(PeerResult::Append(keepalive::reply(&vote, self.log.vote())));

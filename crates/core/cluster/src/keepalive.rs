@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use openraft::LogIdOptionExt;
 use openraft::raft::AppendEntriesResponse;
 use strongroom_wire::peer::{AppendEntries, AppendReply, PeerOperation};
 use tokio::time::Instant;
 
 use crate::convert::{to_append_reply, to_wire_vote};
-use crate::raft::{Metrics, Vote};
+use crate::raft::{LogId, Metrics, Vote};
 use crate::shared::NodeShared;
 
 /// The leader's side.
@@ -25,7 +26,13 @@ pub(crate) struct KeepaliveSender {
 
 impl KeepaliveSender {
     /// Sends the keepalives that are due. `vote` is this node's, as the leader.
-    pub(crate) fn send_due(&mut self, shared: &Arc<NodeShared>, metrics: &Metrics, vote: &Vote) {
+    pub(crate) fn send_due(
+        &mut self,
+        shared: &Arc<NodeShared>,
+        metrics: &Metrics,
+        vote: &Vote,
+        committed: Option<LogId>,
+    ) {
         if shared.yielding.load(Ordering::Acquire) || shared.abstains().is_some() {
             return;
         }
@@ -43,6 +50,7 @@ impl KeepaliveSender {
                 vote: Some(to_wire_vote(vote)),
                 silence_ms: shared.silence_ms.load(Ordering::Acquire),
                 is_keepalive: true,
+                committed_count: committed.next_index(),
                 ..AppendEntries::default()
             });
             let (shared, peer) = (shared.clone(), peer.clone());

@@ -35,6 +35,7 @@ mod error;
 pub mod fuzzing;
 mod handler;
 mod keepalive;
+mod lag;
 mod lifecycle_records;
 mod log;
 mod log_expiry;

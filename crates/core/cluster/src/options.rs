@@ -235,7 +235,7 @@ pub struct NodeStatus {
     pub members: Vec<MemberStatus>,
     /// Whether it is in touch with the majority.
     pub contact: MajorityContact,
-    /// The age of its state, if it is cut off or has not caught up since.
+    /// The age of its state, if it is cut off or lags too far, or has not caught up since.
     pub stale_for: Option<Duration>,
 }
 

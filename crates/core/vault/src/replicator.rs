@@ -88,8 +88,8 @@ pub trait Replicator: Send + Sync {
         MajorityContact::Connected
     }
 
-    /// The age of this HSM's state, while it is cut off and until it has caught up afterwards. The cut-off policy
-    /// limits it.
+    /// The age of this HSM's state, while it is cut off or lags too far, and until it has caught up afterwards. The
+    /// cut-off policy limits it.
     fn stale_for(&self) -> Option<Duration> {
         self.contact().cut_off_for()
     }

@@ -261,6 +261,9 @@ pub struct AppendEntries {
     /// It only shows that the leader is alive. The receiver answers without waiting for its disk, and takes nothing.
     #[prost(bool, tag = "7")]
     pub is_keepalive: bool,
+    /// In a keepalive, the number of committed entries, or 0 up to 0.4.0. Version 0.3.0 would pass `committed` to Raft.
+    #[prost(uint64, tag = "8")]
+    pub committed_count: u64,
 }
 
 /// Answer to [`AppendEntries`].

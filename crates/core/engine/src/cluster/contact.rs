@@ -98,7 +98,7 @@ impl Engine {
         }
         if !self.is_cut_off() {
             return Err(Error::CutOff(format!(
-                "this HSM was cut off from the majority of its cluster, and has not caught up yet. Its state is {} s \
+                "this HSM may have missed changes of its cluster, and has not caught up yet. Its state is {} s \
                  old, and the cut-off policy allows {allowed} s: use another HSM, or try again shortly",
                 age.as_secs()
             )));

@@ -123,6 +123,24 @@ fn assert_stale_until_caught_up(cluster: &Cluster, returning: u64) {
 }
 
 #[test]
+fn follower_with_heartbeats_but_no_entries_is_stale() {
+    let cluster = Cluster::of(3);
+    let (owner, leader) = (cluster.set_up(1), cluster.leader());
+    let follower = 1 + leader % 3;
+    let node = cluster.node(follower);
+    cluster.eventually("it is current", |_| node.stale_for().is_none());
+    cluster.net.loses_entries.store(follower, Ordering::Relaxed);
+    cluster.create(leader, owner, "missed");
+    cluster.eventually("it is connected but stale", |_| {
+        node.contact() == MajorityContact::Connected && node.status().is_returning()
+    });
+
+    cluster.net.loses_entries.store(0, Ordering::Relaxed);
+    cluster.eventually("it has caught up", |_| node.stale_for().is_none());
+    assert_eq!(node.state().read().object_count(), 1);
+}
+
+#[test]
 fn returning_follower_is_stale_until_it_has_caught_up() {
     let cluster = Cluster::of(3);
     assert_stale_until_caught_up(&cluster, 1 + cluster.leader() % 3);
