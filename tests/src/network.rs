@@ -40,6 +40,14 @@ impl Network {
         self.cut("127.0.0.1", &format!("{to} tcp dport 2223"));
     }
 
+    /// Drops packets of over `bytes` from `from` to `to`, as a path with too small an MTU does.
+    ///
+    /// # Panics
+    /// If the firewall refuses.
+    pub fn drop_large_packets(&self, from: &str, to: &str, bytes: usize) {
+        self.cut(from, &format!("{to} meta length > {bytes}"));
+    }
+
     /// Sends new connections from `from` to a port of `to` to another port there.
     ///
     /// # Panics

@@ -1,6 +1,6 @@
-//! Partitions, in a network namespace of the test's own: both ways, one way, and all from all.
+//! Partitions, in a network namespace of the test's own: both ways, one way, all from all, and for large packets only.
 
-use strongroom_tests::{Load, Network, Region, logged_in};
+use strongroom_tests::{Load, Network, Region, logged_in, wait_until};
 
 #[test]
 #[ignore = "needs root for a network namespace: cargo xtask test --system"]
@@ -57,4 +57,33 @@ fn whoever_is_cut_off_serves_keys_and_takes_no_change() {
     module.finalize().expect("C_Finalize");
     drop(region);
     assert!(!network.has_listeners(), "something of the region still listens");
+}
+
+#[test]
+#[ignore = "needs root for a network namespace: cargo xtask test --system"]
+fn follower_that_loses_large_packets_is_an_outage_after_the_cut_off_time() {
+    let network = Network::of_its_own();
+    let region = Region::cluster("large-packets", 3);
+    region.admin("cluster cut-off-policy set --seconds 3").ok();
+    region.wait_until_equal();
+    let follower = (region.leader() + 1) % 3;
+    for other in (0..3).filter(|hsm| *hsm != follower) {
+        network.drop_large_packets(&region.address_of(other), &region.address_of(follower), 8000);
+    }
+    // The clients must not wait for the follower.
+    network.cut_clients(&region.address_of(follower));
+    let data = region.scratch.write("data", "x".repeat(15_000));
+    region.pkcs11_tool().args(["--type", "data", "--write-object"]).arg(data).ok();
+
+    wait_until("status reports the outage", || {
+        let status = region.strongroom("status").output();
+        status.status.code() == Some(1)
+            && String::from_utf8_lossy(&status.stdout)
+                .contains("refuses all key operations until it has caught up")
+    });
+
+    network.heal();
+    region.wait_until_equal();
+    region.wait_until("it serves again", |hsms| hsms[follower]["condition"] == "serving");
+    region.strongroom("status").ok();
 }

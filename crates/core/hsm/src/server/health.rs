@@ -6,7 +6,7 @@ use std::time::Duration;
 use strongroom_pki::calendar;
 use strongroom_vault::clock::ClusterTime;
 use strongroom_vault::level::{HAS_QUORUM_REQUESTS, KEEPS_DELETED_KEYS};
-use strongroom_vault::{Phase, Role, State};
+use strongroom_vault::{MajorityContact, Phase, Role, State};
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
 
 use crate::hsm::{ClientComponents, Hsm};
@@ -66,8 +66,26 @@ pub(crate) fn problems(
     found.into_iter().flatten().collect()
 }
 
-/// The problem of an HSM without a majority, which uses keys for so much longer.
-pub(crate) fn cut_off(hsm_id: &str, seconds_left: u64) -> Problem {
+/// The problem of an HSM whose state may be outdated, and which uses keys for `seconds_left` more.
+pub(crate) fn stale_state(
+    hsm_id: &str,
+    contact: MajorityContact,
+    seconds_left: u64,
+) -> Option<Problem> {
+    if contact != MajorityContact::Connected {
+        return Some(cut_off(hsm_id, seconds_left));
+    }
+    // Catching up is normal after each start, and harmless while keys work.
+    (seconds_left == 0).then(|| {
+        let message = format!(
+            "{hsm_id} refuses all key operations until it has caught up: its state is older than the cut-off policy \
+             allows. If this lasts, check its disk, and its links to the other HSMs for lost packets or a wrong MTU"
+        );
+        Problem::new(ProblemKind::HsmNotServing, message).with_severity(Severity::Outage)
+    })
+}
+
+fn cut_off(hsm_id: &str, seconds_left: u64) -> Problem {
     let (severity, effect) = match seconds_left {
         0 => (
             Severity::Outage,
@@ -174,6 +192,13 @@ fn listed(mut names: impl Iterator<Item = String>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn catching_up_is_an_outage_only_beyond_the_cut_off_policy() {
+        let severity =
+            |left| stale_state("hsm-1", MajorityContact::Connected, left).map(|it| it.severity());
+        assert_eq!([1, 0].map(severity), [None, Some(Severity::Outage)]);
+    }
 
     #[test]
     fn audit_log_warns_from_70_percent_and_is_an_outage_when_full() {

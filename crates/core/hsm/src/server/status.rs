@@ -132,12 +132,11 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.locked_admins = unlock::locked_admins(&state);
     if let Some(service) = &member.service {
         reply.problems = health::problems(hsm, service, &state, audit_bytes);
-        if let (MajorityContact::CutOff { .. }, Some(age)) = (node.contact, node.stale_for) {
-            let allowed = Some(state.cut_off_seconds()).filter(|it| *it != u64::MAX);
-            reply.serving_seconds_left = allowed.map(|it| it.saturating_sub(age.as_secs()));
-            reply.problems.extend(
-                reply.serving_seconds_left.map(|it| health::cut_off(&hsm.secrets.hsm_id, it)),
-            );
+        let allowed = Some(state.cut_off_seconds()).filter(|it| *it != u64::MAX);
+        if let (Some(allowed), Some(age)) = (allowed, node.stale_for) {
+            let left = allowed.saturating_sub(age.as_secs());
+            reply.serving_seconds_left = node.contact.cut_off_for().map(|_| left);
+            reply.problems.extend(health::stale_state(&hsm.secrets.hsm_id, node.contact, left));
         }
         reply.problems.extend(appliances::problems(&state));
         reply.problems.extend(service.engine.issuer_problems(&state));

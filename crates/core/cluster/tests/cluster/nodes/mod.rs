@@ -5,7 +5,7 @@ mod introductions;
 mod members;
 mod support;
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use strongroom_cluster::MemberRole;
@@ -125,17 +125,28 @@ fn assert_stale_until_caught_up(cluster: &Cluster, returning: u64) {
 #[test]
 fn follower_with_heartbeats_but_no_entries_is_stale() {
     let cluster = Cluster::of(3);
+    assert_follower_is_stale_during(&cluster, &cluster.net.loses_entries);
+}
+
+#[test]
+fn follower_with_only_keepalives_is_stale() {
+    let cluster = Cluster::of(3);
+    assert_follower_is_stale_during(&cluster, &cluster.net.gets_only_keepalives);
+}
+
+/// `fault` holds the number of the node that it affects.
+fn assert_follower_is_stale_during(cluster: &Cluster, fault: &AtomicU64) {
     let (owner, leader) = (cluster.set_up(1), cluster.leader());
     let follower = 1 + leader % 3;
     let node = cluster.node(follower);
     cluster.eventually("it is current", |_| node.stale_for().is_none());
-    cluster.net.loses_entries.store(follower, Ordering::Relaxed);
+    fault.store(follower, Ordering::Relaxed);
     cluster.create(leader, owner, "missed");
     cluster.eventually("it is connected but stale", |_| {
         node.contact() == MajorityContact::Connected && node.status().is_returning()
     });
 
-    cluster.net.loses_entries.store(0, Ordering::Relaxed);
+    fault.store(0, Ordering::Relaxed);
     cluster.eventually("it has caught up", |_| node.stale_for().is_none());
     assert_eq!(node.state().read().object_count(), 1);
 }

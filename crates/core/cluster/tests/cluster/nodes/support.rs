@@ -39,6 +39,8 @@ pub(crate) struct Net {
     pub(crate) blocked_heartbeats: AtomicU64,
     /// This node gets heartbeats, but no entries.
     pub(crate) loses_entries: AtomicU64,
+    /// This node gets keepalives, but neither heartbeats nor entries.
+    pub(crate) gets_only_keepalives: AtomicU64,
     /// Entries that were sent under a vote of an earlier term than their own.
     pub(crate) entries_under_old_votes: AtomicU64,
 }
@@ -76,6 +78,11 @@ impl Net {
         }
     }
 
+    fn drops(&self, to: u64, append: &AppendEntries) -> bool {
+        (!append.entries.is_empty() && self.loses_entries.load(Ordering::Relaxed) == to)
+            || (!append.is_keepalive && self.gets_only_keepalives.load(Ordering::Relaxed) == to)
+    }
+
     fn is_cut(&self, from: u64, to: u64) -> bool {
         self.cut.lock().unwrap().contains(&(from, to))
     }
@@ -95,7 +102,7 @@ impl Transport for Link {
         let (net, from, to) = (self.net.clone(), self.from, to.0);
         if let Some(PeerOperation::Append(append)) = &request.operation {
             net.watch_append(from, to, append);
-            if !append.entries.is_empty() && net.loses_entries.load(Ordering::Relaxed) == to {
+            if net.drops(to, append) {
                 return Box::pin(std::future::pending());
             }
         }
