@@ -68,11 +68,12 @@ fn follower_that_loses_large_packets_is_an_outage_after_the_cut_off_time() {
     region.wait_until_equal();
     let follower = (region.leader() + 1) % 3;
     for other in (0..3).filter(|hsm| *hsm != follower) {
-        network.drop_large_packets(&region.address_of(other), &region.address_of(follower), 8000);
+        network.drop_large_packets(&region.address_of(other), &region.address_of(follower), 4000);
     }
     // The clients must not wait for the follower.
     network.cut_clients(&region.address_of(follower));
-    let data = region.scratch.write("data", "x".repeat(15_000));
+    // pkcs11-tool truncates a much larger file.
+    let data = region.scratch.write("data", "x".repeat(4900));
     region.pkcs11_tool().args(["--type", "data", "--write-object"]).arg(data).ok();
 
     wait_until("status reports the outage", || {
