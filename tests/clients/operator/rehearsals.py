@@ -46,9 +46,10 @@ def rehearse(cluster, random, option):
         run(*restore, option, interruption=Interruption(random.randint(1, 14), random.random() / 5, kill_with(signal.SIGKILL)))
     result = run(*restore, option)
     if result.code == 0 and cluster.has_names:
-        cluster.name_server.wrong_addresses.update({name: machine.address for name in cluster.name_server.addresses})
+        # Only for the client: a server restarts its HSM when its own name changes, which would fail the commands below.
+        cluster.name_server.local_override = machine.address
         require("3", (client().code == 0) == (option == "--force"), "a client must follow a successor, and refuse a copy")
-        cluster.name_server.wrong_addresses.clear()
+        cluster.name_server.local_override = None
     listed = run("backup", "list", "--dir", cluster.directory).output
     hsm = machine.hsm_directory()
     require("3", not hsm or hsm.name not in listed, "the cluster lists the other's backups")
