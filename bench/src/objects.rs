@@ -124,9 +124,9 @@ fn objects() -> Result<Value, String> {
 
     budget("find by an indexed attribute, median, µs ≤ 1,000", slowest, |us| us <= 1000.0);
     let million = |bytes: u64| mib(bytes) * 1e6 / count.max(1) as f64;
-    budget("memory, MiB a million objects ≤ 1,024", million(most), |mib| mib <= 1024.0);
+    budget("memory, MiB a million objects ≤ 600", million(most), |mib| mib <= 600.0);
     budget("durable AES keys, 3 HSMs: ≥ 1,500/s", creations, |rate| rate >= 1500.0);
-    budget("start until it serves, s ≤ 10", restart, |s| s <= 10.0);
+    budget("start until it serves, s ≤ 7", restart, |s| s <= 7.0);
     Ok(json!({
         "objects": count, "fill_seconds": fill, "stop_seconds": stopped, "start_seconds": restart,
         "join_seconds": join, "searches": searches, "inventory": inventory, "deletions_per_second": deletions, "creations_per_second": creations,

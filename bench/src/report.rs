@@ -185,7 +185,7 @@ fn budgets(figures: &Figures) {
         (Work::P256, Side::SoftHsmServer, 5.0),
         (Work::Gcm1K, Side::SoftHsm, 1.4),
         (Work::Gcm16K, Side::SoftHsm, if has_vector_aes() { 0.9 } else { 0.7 }),
-        (Work::SessionKey, Side::SoftHsm, 1.3),
+        (Work::SessionKey, Side::SoftHsm, 2.0),
         (Work::Secp256k1, Side::Raw, 0.7),
         (Work::Schnorr, Side::Raw, 0.7),
     ] {
