@@ -140,7 +140,7 @@ impl ElectionDriver {
         };
         // No contact since the start counts as cut off from the start.
         let silence = silence.unwrap_or_else(|| self.started.elapsed().max(GAP_MIN));
-        let applied = *self.shared.applied.borrow();
+        let applied = self.shared.applied.get();
         self.shared.catch_up.check_lag(applied, silence, self.shared.majority_allowance());
         self.shared.catch_up.tick(silence);
         let silence = ms(silence);

@@ -20,6 +20,7 @@
 #![forbid(unsafe_code)]
 
 mod appliance_records;
+mod applied;
 mod audit_records;
 mod backup;
 mod catch_up;

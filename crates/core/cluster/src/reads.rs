@@ -87,7 +87,7 @@ async fn confirm_in_time(shared: &NodeShared, raft: &Raft) -> Option<LogIndex> {
 async fn confirm(shared: &NodeShared, raft: &Raft, timeout: Duration) -> Option<LogIndex> {
     let began = Instant::now();
     let next = read_index(shared, raft, timeout).await?;
-    shared.applied.subscribe().wait_for(|applied| *applied >= next).await.ok()?;
+    shared.applied.wait_for(next).await;
     shared.catch_up.confirmed(began, shared.majority_allowance());
     // The majority was in touch just now.
     shared.cut_off_ms.store(0, std::sync::atomic::Ordering::Release);
@@ -129,8 +129,7 @@ async fn catch_up_round(shared: &NodeShared, raft: &Raft) -> Option<()> {
     let (began, began_under, timeout) =
         (Instant::now(), vote(), ROUND + shared.majority_allowance());
     let next = tokio::time::timeout(timeout, read_index(shared, raft, timeout)).await.ok()??;
-    let mut applied = shared.applied.subscribe();
-    while tokio::time::timeout(ROUND, applied.wait_for(|it| *it >= next)).await.is_err() {
+    while tokio::time::timeout(ROUND, shared.applied.wait_for(next)).await.is_err() {
         if vote() != began_under {
             return None;
         }

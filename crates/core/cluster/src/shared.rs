@@ -11,9 +11,9 @@ use strongroom_vault::{ReplicationError, SharedState, State};
 use strongroom_wire::limits::CLOCK_APART_MS_MAX;
 use strongroom_wire::peer::{PeerOperation, PeerReply, PeerRequest, PeerResult};
 use strongroom_wire::position::DiskPosition;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::applied::AppliedCount;
 use crate::catch_up::CatchUpTracker;
 use crate::contacts::PeerContacts;
 use crate::delays::DelayTracker;
@@ -82,7 +82,7 @@ pub(crate) struct NodeShared {
     pub(crate) observer: Option<Arc<dyn NodeObserver>>,
     pub(crate) fatal: Arc<dyn Fn(&Error) + Send + Sync>,
     /// The last Raft entry that is applied in memory, its index plus 1.
-    pub(crate) applied: watch::Sender<u64>,
+    pub(crate) applied: AppliedCount,
     /// The IP address and port on which it listens to its peers.
     pub(crate) address: String,
     /// How far the disk had come, if it is an older copy.
@@ -259,7 +259,7 @@ impl NodeShared {
     }
 
     pub(crate) fn applied_to(&self, id: &LogId) {
-        self.applied.send_replace(id.index + 1);
+        self.applied.set(id.index + 1);
     }
 }
 

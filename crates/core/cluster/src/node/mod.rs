@@ -19,6 +19,7 @@ use strongroom_wire::peer::{PeerMember, PeerReply, PeerRequest};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
+use crate::applied::AppliedCount;
 use crate::catch_up::CatchUpTracker;
 use crate::contacts::PeerContacts;
 use crate::delays::DelayTracker;
@@ -149,7 +150,7 @@ impl Node {
             level: options.level,
             observer: options.observer,
             fatal,
-            applied: tokio::sync::watch::Sender::new(applied.map_or(0, |id| id.index + 1)),
+            applied: AppliedCount::new(applied.map_or(0, |id| id.index + 1)),
             older_than: older_than.map_or_else(OnceLock::new, OnceLock::from),
             awaits_introductions: awaits_introductions.into(),
             address: options.address,
