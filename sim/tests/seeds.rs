@@ -23,9 +23,11 @@ fn selected<T>(cases: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
 }
 
 fn holds(name: &str, seeds: std::ops::Range<u64>) {
+    // With syncs of 500 ms and a fault each second, some seeds seldom have a leader.
+    let changes_min = if name == "slow-faults" { 10 } else { 20 };
     for seed in selected(seeds) {
-        let report = run(name, seed);
-        assert!(report.totals.changes > 20 && report.totals.uses > 20, "{:?}", report.totals);
+        let totals = run(name, seed).totals;
+        assert!(totals.changes > changes_min && totals.uses > 20, "{name} {seed}: {totals:?}");
     }
 }
 
@@ -35,9 +37,11 @@ fn the_same_seed_gives_the_same_trace() {
         "crashes", "network", "five", "logins", "theft", "witness", "recovery", "upgrade",
         "bindings", "owner", "requests",
     ];
-    for name in selected(names) {
-        let trace = run(name, 11).trace;
-        assert_eq!(trace, run(name, 11).trace, "{name}");
+    // In the last case, an HSM merges several logins that it gave while it was cut off.
+    let cases = names.map(|name| (name, 11)).into_iter().chain([("slow-faults", 5)]);
+    for (name, seed) in selected(cases) {
+        let trace = run(name, seed).trace;
+        assert_eq!(trace, run(name, seed).trace, "{name}");
         // One scenario shows that a trace depends on its seed.
         assert!(name != "crashes" || trace != run(name, 12).trace);
     }

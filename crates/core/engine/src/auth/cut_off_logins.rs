@@ -9,7 +9,7 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -50,6 +50,15 @@ enum ProposalState {
     Proposed,
 }
 
+/// A login that waits for the merge.
+#[derive(Clone, Copy)]
+struct PendingLogin {
+    login: PartitionLogin,
+    proposal: ProposalState,
+    /// Its place in the order of opening.
+    sequence: u64,
+}
+
 /// What a caller waits for if another thread is merging already. That takes a commit for each login.
 #[derive(Clone, Copy)]
 pub(crate) enum MergeWait {
@@ -63,7 +72,8 @@ pub(crate) struct PartitionLogins {
     /// Without them nobody logs in here while it is cut off.
     counters: Option<Arc<dyn LocalCounters>>,
     failures: Mutex<BTreeMap<UserId, (u64, u32)>>,
-    logins: Mutex<HashMap<LoginId, (PartitionLogin, ProposalState)>>,
+    logins: Mutex<HashMap<LoginId, PendingLogin>>,
+    next_sequence: AtomicU64,
     /// The login whose adoption awaits its answer.
     adopting: Mutex<Option<LoginId>>,
     /// Whether there is anything to settle: read by every login. It stays set during a merge.
@@ -93,6 +103,7 @@ impl PartitionLogins {
             counters,
             failures: Mutex::new(failures),
             logins: Mutex::default(),
+            next_sequence: AtomicU64::new(0),
             adopting: Mutex::default(),
             unsettled,
             settling: AtomicBool::new(false),
@@ -105,7 +116,14 @@ impl PartitionLogins {
         if !id.began_cut_off() {
             return None;
         }
-        lock(&self.logins).get(&id).map(|(login, _)| *login)
+        lock(&self.logins).get(&id).map(|pending| pending.login)
+    }
+
+    /// The ids are random, and the simulation needs an order that it can repeat.
+    fn oldest_first(&self) -> Vec<(LoginId, PartitionLogin)> {
+        let mut logins: Vec<_> = lock(&self.logins).iter().map(|(id, it)| (*id, *it)).collect();
+        logins.sort_unstable_by_key(|(_, pending)| pending.sequence);
+        logins.into_iter().map(|(id, pending)| (id, pending.login)).collect()
     }
 
     /// Forgets a login. Returns true if that has ended it; otherwise the caller closes it in the cluster.
@@ -113,7 +131,7 @@ impl PartitionLogins {
         if !id.began_cut_off() {
             return false;
         }
-        let adoption = lock(&self.logins).remove(&id).map(|(_, adoption)| adoption);
+        let adoption = lock(&self.logins).remove(&id).map(|pending| pending.proposal);
         // An adoption that is on its way must reach the log first, or it would open the login again. If it comes even
         // later, the periodic search for ended logins closes it.
         self.settled.wait(MERGE_TIMEOUT, || *lock(&self.adopting) != Some(id));
@@ -123,8 +141,8 @@ impl PartitionLogins {
     /// Returns false if the client has logged out.
     fn begin_adoption(&self, id: LoginId) -> bool {
         let mut logins = lock(&self.logins);
-        let Some((_, adoption)) = logins.get_mut(&id) else { return false };
-        *adoption = ProposalState::Proposed;
+        let Some(pending) = logins.get_mut(&id) else { return false };
+        pending.proposal = ProposalState::Proposed;
         *lock(&self.adopting) = Some(id);
         true
     }
@@ -197,7 +215,8 @@ impl PartitionLogins {
                 "too many logins while this HSM is cut off from the majority: use another HSM"
             );
         }
-        logins.insert(id, (login, ProposalState::NotProposed));
+        let sequence = self.next_sequence.fetch_add(1, Ordering::Relaxed);
+        logins.insert(id, PendingLogin { login, proposal: ProposalState::NotProposed, sequence });
         self.unsettled.store(true, Ordering::Release);
         Ok(id)
     }
@@ -275,10 +294,7 @@ impl Engine {
             self.partition_logins.subtract(&failures)?;
             self.partition_logins.settled.notify();
         }
-        let mut logins: Vec<_> =
-            lock(&self.partition_logins.logins).iter().map(|(id, entry)| (*id, entry.0)).collect();
-        // The ids are random, and the simulation needs an order that it can repeat.
-        logins.sort_by_key(|(_, login)| login.verified.map(|it| (it.time_ms, it.binding)));
+        let logins = self.partition_logins.oldest_first();
         for (id, PartitionLogin { user, epoch, client_key, verified }) in logins {
             if !self.partition_logins.begin_adoption(id) {
                 continue;
@@ -354,5 +370,20 @@ impl Connection {
         let partition_logins = PartitionLogin { user: user.id, epoch, client_key, verified: None };
         let id = engine.partition_logins.open(partition_logins)?;
         self.give_ticket(id, &user, client_key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_are_merged_oldest_first() {
+        let logins = PartitionLogins::new(None);
+        let login =
+            PartitionLogin { user: UserId(1), epoch: 0, client_key: [0; 32], verified: None };
+        let opened: Vec<_> = (0..20).map(|_| logins.open(login).unwrap()).collect();
+        let merged: Vec<_> = logins.oldest_first().into_iter().map(|(id, _)| id).collect();
+        assert_eq!(merged, opened);
     }
 }
