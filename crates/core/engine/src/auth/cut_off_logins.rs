@@ -119,7 +119,7 @@ impl PartitionLogins {
         lock(&self.logins).get(&id).map(|pending| pending.login)
     }
 
-    /// The ids are random, and the simulation needs an order that it can repeat.
+    /// The logins to merge. Their ids are random, and the simulation needs an order that it can repeat.
     fn oldest_first(&self) -> Vec<(LoginId, PartitionLogin)> {
         let mut logins: Vec<_> = lock(&self.logins).iter().map(|(id, it)| (*id, *it)).collect();
         logins.sort_unstable_by_key(|(_, pending)| pending.sequence);
@@ -378,7 +378,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logins_are_merged_oldest_first() {
+    fn pending_logins_are_listed_oldest_first() {
         let logins = PartitionLogins::new(None);
         let login =
             PartitionLogin { user: UserId(1), epoch: 0, client_key: [0; 32], verified: None };
