@@ -52,7 +52,7 @@ final class Bip32Generator extends KeyPairGeneratorSpi {
         long kind = parent instanceof HsmSecretKey ? Ck.CKM_BIP32_MASTER_DERIVE : Ck.CKM_BIP32_CHILD_DERIVE;
         long[] handles = hsm.deriveKeyPair(
                 parent, kind, spec.path(), publicKey.allow(Ck.CKA_VERIFY), privateKey.allow(Ck.CKA_SIGN));
-        return new KeyPair((PublicKey) Keys.of(hsm, handles[0]),
-                handles[1] == 0 ? null : (PrivateKey) Keys.of(hsm, handles[1]));
+        return new KeyPair((PublicKey) Keys.created(hsm, handles[0]),
+                handles[1] == 0 ? null : (PrivateKey) Keys.created(hsm, handles[1]));
     }
 }

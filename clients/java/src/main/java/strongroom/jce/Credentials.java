@@ -3,6 +3,9 @@ package strongroom.jce;
 import java.nio.ByteBuffer;
 import java.nio.CharBuffer;
 import java.nio.charset.StandardCharsets;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
+import java.security.ProviderException;
 import java.util.Arrays;
 
 /**
@@ -46,6 +49,18 @@ public record Credentials(byte[] user, byte[] password) implements AutoCloseable
         // The other client libraries use this variable.
         String pin = System.getenv("CLOUDHSM_PIN");
         return pin == null ? null : of(pin.toCharArray());
+    }
+
+    /** Identifies these credentials after they are wiped. */
+    byte[] digest() {
+        try {
+            MessageDigest digest = MessageDigest.getInstance("SHA-256", Jdk.provider("MessageDigest", "SHA-256"));
+            digest.update(user);
+            digest.update((byte) ':');
+            return digest.digest(password);
+        } catch (NoSuchAlgorithmException e) {
+            throw new ProviderException(e);
+        }
     }
 
     private static Credentials pair(String user, String password) {

@@ -32,6 +32,6 @@ final class Derivation {
             template.add(Ck.CKA_VALUE_LEN, length);
         }
         Defaults.add(template, ObjectClassType.SECRET_KEY, type);
-        return (SecretKey) Keys.of(hsm, hsm.derive(baseKey, how, template));
+        return (SecretKey) Keys.created(hsm, hsm.derive(baseKey, how, template));
     }
 }

@@ -8,6 +8,9 @@ import com.amazonaws.cloudhsm.jce.jni.exception.FailedLoginException;
 import com.amazonaws.cloudhsm.jce.provider.CloudHsmProviderConfig;
 import java.lang.ref.Reference;
 import java.nio.charset.StandardCharsets;
+import java.security.MessageDigest;
+import java.util.concurrent.locks.ReadWriteLock;
+import java.util.concurrent.locks.ReentrantReadWriteLock;
 import java.util.function.LongFunction;
 import java.util.function.Supplier;
 import javax.security.auth.login.LoginException;
@@ -20,9 +23,15 @@ public final class Hsm {
     private final boolean waitsForApprovals;
     private final boolean hasWorkloadCredential;
     final SessionKeys sessionKeys = new SessionKeys(this);
+    /** A search could find a key twice, or miss it, while it becomes a token key. */
+    private final ReadWriteLock searchLock = new ReentrantReadWriteLock();
 
     /** Rises with each login. */
     private volatile int login;
+    /** The implicit credentials that were last rejected, or null. Guarded by {@code this}. */
+    private RejectedLogin rejected;
+
+    private record RejectedLogin(byte[] digest, String reason) {}
 
     private Hsm(long number) {
         this.number = number;
@@ -64,7 +73,7 @@ public final class Hsm {
 
     /** Logs a crypto user in; with null, by the configured token or key. */
     public synchronized void login(Credentials credentials) throws LoginException {
-        try {
+        try (credentials) {
             logIn(credentials);
         } catch (HsmException e) {
             LoginException told = loginException(e);
@@ -96,13 +105,35 @@ public final class Hsm {
     }
 
     private void logIn(Credentials credentials) {
-        try (credentials) {
-            if (credentials == null) {
-                Native.loginWorkload(number);
-            } else {
-                Native.login(number, credentials.user(), credentials.password());
+        if (credentials == null) {
+            Native.loginWorkload(number);
+        } else {
+            Native.login(number, credentials.user(), credentials.password());
+        }
+        login++;
+        if (wasRejected(credentials)) {
+            rejected = null;
+        }
+    }
+
+    private boolean wasRejected(Credentials credentials) {
+        return rejected != null && MessageDigest.isEqual(rejected.digest(), credentials.digest());
+    }
+
+    /** Otherwise each request would send a wrong password again, and five would lock the user out. */
+    private void logInUnlessRejected(Credentials credentials) {
+        if (wasRejected(credentials)) {
+            throw new HsmException(Ck.CKR_PIN_INCORRECT, rejected.reason()
+                    + ". They were not tried again: correct them, call the provider's login, or restart the program");
+        }
+        rejected = null;
+        try {
+            logIn(credentials);
+        } catch (HsmException e) {
+            if (credentials != null && e.status() == Ck.CKR_PIN_INCORRECT) {
+                rejected = new RejectedLogin(credentials.digest(), e.getMessage());
             }
-            login++;
+            throw e;
         }
     }
 
@@ -117,12 +148,12 @@ public final class Hsm {
                     "nobody is logged in: call the provider's login, or set HSM_USER and HSM_PASSWORD",
                     AuthenticationExceptionCause.UNAUTHENTICATED, null);
         }
-        try {
+        try (credentials) {
             if (Native.isLoggedIn(number)) {
                 // The HSM has ended this login, and the client does not know it yet.
                 Native.logout(number);
             }
-            logIn(credentials);
+            logInUnlessRejected(credentials);
         } catch (HsmException e) {
             String context = hasWorkloadCredential ? "" : "cannot log in with HSM_USER and HSM_PASSWORD: ";
             throw new AuthenticationException(
@@ -157,6 +188,27 @@ public final class Hsm {
         }
     }
 
+    /** Without a login the HSM hides keys and reports no error, so a miss counts only if login {@code seen} lasted. */
+    private synchronized void requireLogin(int seen) {
+        if (login != seen || !Native.isLoggedIn(number)) {
+            throw new HsmException(Ck.CKR_USER_NOT_LOGGED_IN, "the login ended during the request: log in again");
+        }
+    }
+
+    private <T> T search(Supplier<T> request) {
+        searchLock.readLock().lock();
+        try {
+            return ask(() -> {
+                int seen = login;
+                T found = request.get();
+                requireLogin(seen);
+                return found;
+            });
+        } finally {
+            searchLock.readLock().unlock();
+        }
+    }
+
     private void tell(Runnable request) {
         ask(() -> {
             request.run();
@@ -182,20 +234,41 @@ public final class Hsm {
     }
 
     byte[][] read(long handle, long... kinds) {
-        return ask(() -> Native.read(number, handle, kinds));
+        return ask(() -> {
+            int seen = login;
+            try {
+                return Native.read(number, handle, kinds);
+            } catch (HsmException e) {
+                if (e.status() == Ck.CKR_OBJECT_HANDLE_INVALID) {
+                    requireLogin(seen);
+                }
+                throw e;
+            }
+        });
     }
 
     void change(long handle, Template template) {
         tell(() -> Native.change(number, handle, template.kinds(), template.bytes()));
     }
 
+    void makeTokenKey(long handle) {
+        // First, because a request that fails may still have taken effect.
+        sessionKeys.forget(handle);
+        searchLock.writeLock().lock();
+        try {
+            change(handle, new Template().allow(Ck.CKA_TOKEN));
+        } finally {
+            searchLock.writeLock().unlock();
+        }
+    }
+
     long[] find(Template template) {
-        return ask(() -> Native.find(number, template.kinds(), template.bytes()));
+        return search(() -> Native.find(number, template.kinds(), template.bytes()));
     }
 
     /** One attribute of all objects that match, if they have it. */
     byte[][] values(Template template, long kind) {
-        return ask(() -> Native.values(number, template.kinds(), template.bytes(), kind));
+        return search(() -> Native.values(number, template.kinds(), template.bytes(), kind));
     }
 
     /** Uses a key, and keeps its object from being collected meanwhile. */

@@ -244,7 +244,7 @@ abstract class HsmCipher extends CipherSpi {
         Template template = new Template().add(Ck.CKA_CLASS, objectClass.number()).add(Ck.CKA_KEY_TYPE, keyType);
         Defaults.add(template, objectClass, keyType);
         try {
-            return Keys.of(hsm, hsm.unwrap(key, mustWrap(), wrapped, template));
+            return Keys.created(hsm, hsm.unwrap(key, mustWrap(), wrapped, template));
         } catch (HsmException e) {
             throw new InvalidKeyException(e.getMessage(), e);
         }

@@ -17,9 +17,9 @@ public abstract class HsmKey implements Key, Destroyable {
     private final transient SessionKeys.Handle handle;
     private transient volatile KeyFacts facts;
 
-    HsmKey(Hsm hsm, long handle, KeyFacts facts) {
+    HsmKey(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
         this.hsm = hsm;
-        this.handle = hsm.sessionKeys.handle(handle);
+        this.handle = handle;
         this.facts = facts;
     }
 
@@ -33,6 +33,11 @@ public abstract class HsmKey implements Key, Destroyable {
             throw new IllegalStateException("the key was destroyed");
         }
         return handle.number;
+    }
+
+    /** For another object of the same key. */
+    final SessionKeys.Handle sharedHandle() {
+        return handle;
     }
 
     final Hsm hsm() {
@@ -60,11 +65,24 @@ public abstract class HsmKey implements Key, Destroyable {
         return Arrays.equals(facts.value(Ck.CKA_PUBLIC_KEY_INFO), publicKey.getEncoded());
     }
 
+    /** Unlike {@link #equals}, this matches a saved key's session number with its permanent one. */
+    final boolean isSameKey(Key other) {
+        if (equals(other)) {
+            return true;
+        }
+        // Older HSMs have no unique ids.
+        byte[] id = other instanceof HsmKey key && key.hsm == hsm ? key.uniqueId() : null;
+        return id != null && Arrays.equals(id, uniqueId());
+    }
+
+    private byte[] uniqueId() {
+        return hsm.read(handle(), Ck.CKA_UNIQUE_ID)[0];
+    }
+
     /** A session key becomes one that outlives the program; its number stays as it is for this program. */
     final void persist() {
         if (handle.number < 0) {
-            hsm.change(handle(), new Template().allow(Ck.CKA_TOKEN));
-            hsm.sessionKeys.forget(handle.number);
+            hsm.makeTokenKey(handle());
         }
     }
 

@@ -39,7 +39,7 @@ import java.util.TreeSet;
 public final class HsmKeyStore extends KeyStoreSpi {
     private final Hsm hsm;
     private final CertificateFile certificates = new CertificateFile();
-    /** Set, and not saved yet. */
+    /** Set, and not saved yet. Guarded by {@code this}. */
     private final Map<String, HsmKey> unsaved = new HashMap<>();
 
     HsmKeyStore(Hsm hsm) {
@@ -68,7 +68,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
     private List<HsmKey> find(Template search) {
         List<HsmKey> found = new ArrayList<>();
         for (long handle : hsm.find(search.add(Ck.CKA_PRIVATE, new byte[] {1}))) {
-            HsmKey key = Keys.of(hsm, handle);
+            HsmKey key = Keys.lookUp(hsm, handle);
             if (key != null) {
                 found.add(key);
             }
@@ -98,14 +98,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
      */
     public Key getKey(KeySpec spec) throws InvalidKeySpecException {
         if (spec instanceof KeyReferenceSpec reference) {
-            try {
-                return Keys.of(hsm, reference.getKeyReference());
-            } catch (HsmException e) {
-                if (e.status() == Ck.CKR_OBJECT_HANDLE_INVALID) {
-                    return null;
-                }
-                throw e;
-            }
+            return Keys.lookUp(hsm, reference.getKeyReference());
         } else if (!(spec instanceof KeyAttributesMap said)) {
             throw new InvalidKeySpecException("expected a KeyAttributesMap or a KeyReferenceSpec");
         } else {
@@ -211,19 +204,20 @@ public final class HsmKeyStore extends KeyStoreSpi {
      * there gets the alias for its label.
      */
     @Override
-    public void engineSetKeyEntry(String alias, Key key, char[] password, Certificate[] chain)
+    public synchronized void engineSetKeyEntry(String alias, Key key, char[] password, Certificate[] chain)
             throws KeyStoreException {
         if (key instanceof PrivateKey && (chain == null || chain.length == 0)) {
             throw new KeyStoreException("cannot store a private key without its certificate chain");
         }
         List<HsmKey> there = find(alias, false);
-        if (!there.isEmpty() && !there.contains(key)) {
-            throw new KeyStoreException("another key already has the label " + alias);
-        }
         try {
+            if (!there.isEmpty() && there.stream().noneMatch(found -> found.isSameKey(key))) {
+                throw new KeyStoreException("another key already has the label " + alias);
+            }
             if (key instanceof HsmKey ours) {
                 if (there.isEmpty()) {
-                    hsm.change(ours.handle(), labelled(alias));
+                    // Another provider's handle would name an unrelated key here.
+                    ours.hsm().change(ours.handle(), labelled(alias));
                 }
                 unsaved.put(alias, ours);
             } else {
@@ -243,19 +237,19 @@ public final class HsmKeyStore extends KeyStoreSpi {
     }
 
     @Override
-    public void engineSetCertificateEntry(String alias, Certificate certificate) throws KeyStoreException {
+    public synchronized void engineSetCertificateEntry(String alias, Certificate certificate) throws KeyStoreException {
         certificates.set(alias, new Certificate[] {certificate});
     }
 
     /** Takes the certificates away. The key stays: {@code Destroyable.destroy} deletes it. */
     @Override
-    public void engineDeleteEntry(String alias) throws KeyStoreException {
+    public synchronized void engineDeleteEntry(String alias) throws KeyStoreException {
         certificates.remove(alias);
         unsaved.remove(alias);
     }
 
     @Override
-    public void engineStore(OutputStream out, char[] password)
+    public synchronized void engineStore(OutputStream out, char[] password)
             throws IOException, NoSuchAlgorithmException, CertificateException {
         for (HsmKey key : unsaved.values()) {
             key.persist();
@@ -265,7 +259,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
     }
 
     @Override
-    public void engineLoad(InputStream in, char[] password)
+    public synchronized void engineLoad(InputStream in, char[] password)
             throws IOException, NoSuchAlgorithmException, CertificateException {
         unsaved.clear();
         certificates.load(in, password);

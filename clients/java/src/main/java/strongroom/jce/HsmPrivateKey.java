@@ -21,12 +21,12 @@ import java.security.spec.NamedParameterSpec;
 public class HsmPrivateKey extends HsmKey implements PrivateKey {
     private static final long serialVersionUID = 1L;
 
-    HsmPrivateKey(Hsm hsm, long handle, KeyFacts facts) {
+    HsmPrivateKey(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
         super(hsm, handle, facts);
     }
 
     /** Creates the subclass for the key's algorithm. */
-    static HsmPrivateKey of(Hsm hsm, long handle, KeyFacts facts) {
+    static HsmPrivateKey of(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
         if (facts.isEdwards()) {
             return new Edwards(hsm, handle, facts);
         } else if (facts.type() == Ck.CKK_RSA) {
@@ -45,7 +45,7 @@ public class HsmPrivateKey extends HsmKey implements PrivateKey {
     static final class Rsa extends HsmPrivateKey implements RSAPrivateKey {
         private static final long serialVersionUID = 1L;
 
-        Rsa(Hsm hsm, long handle, KeyFacts facts) {
+        Rsa(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
             super(hsm, handle, facts);
         }
 
@@ -75,7 +75,7 @@ public class HsmPrivateKey extends HsmKey implements PrivateKey {
     static class Ec extends HsmPrivateKey implements ECKey {
         private static final long serialVersionUID = 1L;
 
-        Ec(Hsm hsm, long handle, KeyFacts facts) {
+        Ec(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
             super(hsm, handle, facts);
         }
 
@@ -93,7 +93,7 @@ public class HsmPrivateKey extends HsmKey implements PrivateKey {
     static final class ImportedEc extends Ec implements ECPrivateKey {
         private static final long serialVersionUID = 1L;
 
-        ImportedEc(Hsm hsm, long handle, KeyFacts facts) {
+        ImportedEc(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
             super(hsm, handle, facts);
         }
 
@@ -107,7 +107,7 @@ public class HsmPrivateKey extends HsmKey implements PrivateKey {
     static final class Edwards extends HsmPrivateKey implements EdECKey {
         private static final long serialVersionUID = 1L;
 
-        Edwards(Hsm hsm, long handle, KeyFacts facts) {
+        Edwards(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
             super(hsm, handle, facts);
         }
 

@@ -21,12 +21,12 @@ import java.util.Arrays;
 public class HsmPublicKey extends HsmKey implements PublicKey {
     private static final long serialVersionUID = 1L;
 
-    HsmPublicKey(Hsm hsm, long handle, KeyFacts facts) {
+    HsmPublicKey(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
         super(hsm, handle, facts);
     }
 
     /** Creates the subclass for the key's algorithm. */
-    static HsmPublicKey of(Hsm hsm, long handle, KeyFacts facts) {
+    static HsmPublicKey of(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
         if (facts.isEdwards()) {
             return new Edwards(hsm, handle, facts);
         } else if (facts.type() == Ck.CKK_RSA) {
@@ -82,7 +82,7 @@ public class HsmPublicKey extends HsmKey implements PublicKey {
 
         private final transient RSAPublicKey plain;
 
-        Rsa(Hsm hsm, long handle, KeyFacts facts) {
+        Rsa(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
             super(hsm, handle, facts);
             plain = (RSAPublicKey) plain("RSA", getEncoded());
         }
@@ -104,7 +104,7 @@ public class HsmPublicKey extends HsmKey implements PublicKey {
 
         private final transient ECPublicKey plain;
 
-        Ec(Hsm hsm, long handle, KeyFacts facts) {
+        Ec(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
             super(hsm, handle, facts);
             plain = (ECPublicKey) plain("EC", getEncoded());
         }
@@ -126,7 +126,7 @@ public class HsmPublicKey extends HsmKey implements PublicKey {
 
         private final transient EdECPublicKey plain;
 
-        Edwards(Hsm hsm, long handle, KeyFacts facts) {
+        Edwards(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
             super(hsm, handle, facts);
             plain = (EdECPublicKey) plain("EdDSA", getEncoded());
         }

@@ -6,7 +6,7 @@ import javax.crypto.SecretKey;
 public final class HsmSecretKey extends HsmKey implements SecretKey {
     private static final long serialVersionUID = 1L;
 
-    HsmSecretKey(Hsm hsm, long handle, KeyFacts facts) {
+    HsmSecretKey(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
         super(hsm, handle, facts);
     }
 }

@@ -173,7 +173,7 @@ final class Import {
         template.add(Ck.CKA_CLASS, objectClass.number());
         template.add(Ck.CKA_KEY_TYPE, type);
         Defaults.add(template, objectClass, type);
-        return Keys.of(hsm, hsm.create(template));
+        return Keys.created(hsm, hsm.create(template));
     }
 
     private static boolean isEdwards(Key key) {

@@ -11,9 +11,26 @@ final class Keys {
 
     private Keys() {}
 
-    /** The object of a key in the HSM; null for a certificate or a data object. */
-    static HsmKey of(Hsm hsm, long handle) {
-        KeyFacts facts = KeyFacts.read(hsm, handle);
+    /** The object of a key that this provider has just created. */
+    static HsmKey created(Hsm hsm, long number) {
+        return read(hsm, hsm.sessionKeys.register(number));
+    }
+
+    /** The object of an existing key. Null for a certificate, a data object, or a key that was deleted meanwhile. */
+    static HsmKey lookUp(Hsm hsm, long number) {
+        SessionKeys.Handle handle = hsm.sessionKeys.lookUp(number);
+        try {
+            return handle == null ? null : read(hsm, handle);
+        } catch (HsmException e) {
+            if (e.status() == Ck.CKR_OBJECT_HANDLE_INVALID) {
+                return null;
+            }
+            throw e;
+        }
+    }
+
+    private static HsmKey read(Hsm hsm, SessionKeys.Handle handle) {
+        KeyFacts facts = KeyFacts.read(hsm, handle.number);
         if (facts == null) {
             return null;
         } else if (facts.objectClass() == CKO_PUBLIC_KEY) {

@@ -122,7 +122,7 @@ final class MlKem implements KEMSpi {
 
         private SecretKey secretKey(long handle, int from, int to, String algorithm) {
             if (!returnsSecret(algorithm)) {
-                return (SecretKey) Keys.of(hsm, handle);
+                return (SecretKey) Keys.created(hsm, handle);
             }
             byte[] secret = hsm.takeOutAndDestroy(handle);
             try {

@@ -65,7 +65,8 @@ final class PairFactory extends KeyFactorySpi {
     }
 
     private HsmPrivateKey imported(HsmPrivateKey key) {
-        return key instanceof HsmPrivateKey.Ec ? new HsmPrivateKey.ImportedEc(hsm, key.handle(), key.facts()) : key;
+        return key instanceof HsmPrivateKey.Ec
+                ? new HsmPrivateKey.ImportedEc(hsm, key.sharedHandle(), key.facts()) : key;
     }
 
     @Override

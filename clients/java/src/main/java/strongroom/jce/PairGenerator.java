@@ -128,7 +128,7 @@ final class PairGenerator extends KeyPairGeneratorSpi {
         Defaults.add(publicKey, ObjectClassType.PUBLIC_KEY, type);
         Defaults.add(privateKey, ObjectClassType.PRIVATE_KEY, type);
         long[] handles = hsm.generateKeyPair(mechanism, publicKey, privateKey);
-        return new KeyPair((PublicKey) Keys.of(hsm, handles[0]), (PrivateKey) Keys.of(hsm, handles[1]));
+        return new KeyPair((PublicKey) Keys.created(hsm, handles[0]), (PrivateKey) Keys.created(hsm, handles[1]));
     }
 
     /** ML-DSA-65, as in other providers. */

@@ -60,6 +60,6 @@ final class SecretKeyGenerator extends KeyGeneratorSpi {
             mechanism = type == Ck.CKK_AES ? Ck.CKM_AES_KEY_GEN : Ck.CKM_GENERIC_SECRET_KEY_GEN;
         }
         Defaults.add(template, ObjectClassType.SECRET_KEY, type);
-        return (SecretKey) Keys.of(hsm, hsm.generateKey(mechanism, template));
+        return (SecretKey) Keys.created(hsm, hsm.generateKey(mechanism, template));
     }
 }

@@ -30,6 +30,8 @@ final class SessionKeys {
 
     private static final class Entry extends WeakReference<Handle> {
         private final long number;
+        /** Guarded by {@code known}. */
+        private boolean isBeingDestroyed;
 
         Entry(Handle handle, ReferenceQueue<Handle> queue) {
             super(handle, queue);
@@ -37,20 +39,28 @@ final class SessionKeys {
         }
     }
 
-    /** The handle of a key that is made or found. */
-    Handle handle(long number) {
+    /** The handle of a key that was just created. Only such a key is ever destroyed here. */
+    Handle register(long number) {
         if (!isSessionKey(number)) {
             return new Handle(number);
         }
+        Handle handle = track(number);
         destroyDropped();
+        return handle;
+    }
+
+    /** The handle of an existing key, which keeps a session key alive. Null if that is already being destroyed. */
+    Handle lookUp(long number) {
         synchronized (known) {
             Entry entry = known.get(number);
-            Handle handle = entry == null ? null : entry.get();
-            if (handle == null) {
-                handle = new Handle(number);
-                known.put(number, new Entry(handle, dropped));
+            if (entry == null) {
+                // Never track it: a session key that became a token key keeps its number.
+                return new Handle(number);
+            } else if (entry.isBeingDestroyed) {
+                return null;
             }
-            return handle;
+            Handle handle = entry.get();
+            return handle == null ? track(number) : handle;
         }
     }
 
@@ -61,19 +71,28 @@ final class SessionKeys {
         }
     }
 
+    private Handle track(long number) {
+        Handle handle = new Handle(number);
+        synchronized (known) {
+            known.put(number, new Entry(handle, dropped));
+        }
+        return handle;
+    }
+
     private void destroyDropped() {
         for (Entry entry; (entry = (Entry) dropped.poll()) != null; ) {
-            boolean last;
             synchronized (known) {
-                last = known.remove(entry.number, entry);
-            }
-            if (last) {
-                try {
-                    hsm.destroy(entry.number);
-                } catch (RuntimeException e) {
-                    // It is gone already, as after a logout; or it goes when the provider is closed.
+                if (known.get(entry.number) != entry) {
+                    continue;
                 }
+                entry.isBeingDestroyed = true;
             }
+            try {
+                hsm.destroy(entry.number);
+            } catch (RuntimeException e) {
+                // It is gone already, as after a logout; or it goes when the provider is closed.
+            }
+            forget(entry.number);
         }
     }
 

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import com.amazonaws.cloudhsm.jce.jni.AuthenticationStrategy;
 import com.amazonaws.cloudhsm.jce.jni.UserType;
 import com.amazonaws.cloudhsm.jce.jni.exception.AccountAlreadyLoggedInException;
+import com.amazonaws.cloudhsm.jce.jni.exception.AuthenticationException;
 import com.amazonaws.cloudhsm.jce.jni.exception.FailedLoginException;
 import com.amazonaws.cloudhsm.jce.provider.CloudHsmProvider;
 import com.amazonaws.cloudhsm.jce.provider.authentication.AuthenticationStrategyCallback;
@@ -68,6 +69,22 @@ class LoginTest {
         try (CloudHsmProvider provider = new CloudHsmProvider()) {
             makesKeys(provider);
             assertEquals("CloudHSM", provider.getName());
+        } finally {
+            System.clearProperty("HSM_USER");
+            System.clearProperty("HSM_PASSWORD");
+        }
+    }
+
+    @Test
+    void wrongImplicitPasswordDoesNotLockTheUser() throws Exception {
+        System.setProperty("HSM_USER", PIN[0]);
+        System.setProperty("HSM_PASSWORD", "wrong-password");
+        try (CloudHsmProvider provider = new CloudHsmProvider()) {
+            for (int request = 0; request < 10; request++) {
+                assertThrows(AuthenticationException.class, () -> makesKeys(provider));
+            }
+            System.setProperty("HSM_PASSWORD", PIN[1]);
+            makesKeys(provider);
         } finally {
             System.clearProperty("HSM_USER");
             System.clearProperty("HSM_PASSWORD");
