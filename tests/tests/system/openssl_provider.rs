@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use strongroom_tests::{
-    LocalToken, P256, Program, RSA_2048, Region, TlsServer, Token, USER_PIN, manual_blocks,
-    on_every_token, program, provider_configuration, release,
+    LocalToken, P256, Program, RSA_2048, Region, TlsServer, Token, USER_PIN, logged_in,
+    manual_blocks, on_every_token, program, provider_configuration, release,
 };
 
 /// The keys that OpenSSL signs with, and the digest that its commands name for them.
@@ -254,6 +254,31 @@ fn a_local_token_agrees_on_secrets_and_is_named_by_uris() {
 
     let output = openssl().args(["pkey", "-pubout", "-in", "pkcs11:object=other"]).fails();
     assert!(output.contains("no such object"), "{output}");
+}
+
+#[test]
+fn uri_search_skips_objects_that_are_deleted_meanwhile() {
+    let region = Region::up("ossl-deleted");
+    region.key_file("kept", P256);
+    let module = logged_in(&region.patient_config(), region.pin());
+    let session = module.session().expect("a session");
+    let new_key = || module.aes_key(session, true).expect("a key");
+    // These lengthen the time between the search and the reading of the newest key.
+    for _ in 0..100 {
+        new_key();
+    }
+    let list = || region.openssl().args(["storeutl", "-noout", "pkcs11:"]);
+    let expected = list().text();
+    assert!(expected.contains("Pkey"), "{expected}");
+    let listings = [(); 10].map(|()| list());
+    let reader = std::thread::spawn(|| listings.map(Program::text));
+    let mut newest = new_key();
+    while !reader.is_finished() {
+        module.destroy(session, std::mem::replace(&mut newest, new_key())).expect("a deletion");
+    }
+    for output in reader.join().expect("each listing succeeds") {
+        assert_eq!(output, expected);
+    }
 }
 
 #[test]

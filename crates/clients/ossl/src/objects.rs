@@ -29,8 +29,12 @@ pub(crate) fn named(uri: &Uri, openssl: (u32, u32)) -> Result<Vec<Object>> {
     let mut found = Vec::new();
     let mut unsupported = Ok(());
     for handle in hsm::find(&uri.attributes, OBJECTS_MAX)? {
-        let attributes =
-            Hsm.get_attributes(handle, vec![CKA_CLASS, CKA_PUBLIC_KEY_INFO, CKA_VALUE])?;
+        let kinds = vec![CKA_CLASS, CKA_PUBLIC_KEY_INFO, CKA_VALUE];
+        let attributes = match Hsm.get_attributes(handle, kinds) {
+            // It was deleted after the search.
+            Err(error) if error.reason == ErrorReason::NoKey => continue,
+            attributes => attributes?,
+        };
         let [class, public_key, value] = &attributes[..] else { return Err(unexpected_reply()) };
         let class = <[u8; 8]>::try_from(&class.value[..]).map_or(u64::MAX, u64::from_le_bytes);
         let key = |handle| present(public_key).and_then(|info| Key::new(info, handle));

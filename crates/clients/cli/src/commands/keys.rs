@@ -290,7 +290,7 @@ impl Session {
         self.collect_matches(&filter, Some(CKO_PUBLIC_KEY), &mut handles)?;
         let mut found: Option<PublicKeyParts> = None;
         for handle in handles {
-            let public = self.read_all(handle)?.public_part();
+            let public = unless_deleted(self.read_all(handle))?.and_then(|key| key.public_part());
             match (&found, public) {
                 (None, public) => found = public,
                 // A check value is only three bytes: two different keys that share it leave no
