@@ -257,6 +257,15 @@ fn a_local_token_agrees_on_secrets_and_is_named_by_uris() {
 }
 
 #[test]
+fn failed_uri_search_is_no_empty_result() {
+    let token = LocalToken::initialised("ossl-failed-search");
+    let list = || token.openssl().args(["storeutl", "-noout", "pkcs11:"]);
+    assert_eq!(list().text(), "Total found: 0\n");
+    let output = list().env("CLOUDHSM_PIN", token.wrong_pin()).fails();
+    assert!(output.contains("the HSM refuses the login"), "{output}");
+}
+
+#[test]
 fn uri_search_skips_objects_that_are_deleted_meanwhile() {
     let region = Region::up("ossl-deleted");
     region.key_file("kept", P256);

@@ -47,8 +47,17 @@ pub(super) static PKCS11: [DispatchEntry; 7] = [
 struct StoreLoader {
     core: CoreFunctions,
     uri: Uri,
-    /// The remaining objects; `None` before the HSM was asked.
-    objects: Option<VecDeque<Object>>,
+    state: SearchState,
+    /// The remaining objects.
+    objects: VecDeque<Object>,
+}
+
+#[derive(PartialEq, Eq)]
+enum SearchState {
+    NotStarted,
+    /// This is not yet the end, because OpenSSL takes an error at the end for an empty result.
+    Failed,
+    Finished,
 }
 
 unsafe extern "C" fn open(context: *mut c_void, uri: *const c_char) -> *mut c_void {
@@ -58,7 +67,8 @@ unsafe extern "C" fn open(context: *mut c_void, uri: *const c_char) -> *mut c_vo
     report_errors(core, || {
         // SAFETY: OpenSSL's string.
         let uri = Uri::parse(unsafe { text(uri) }.ok_or("the key URI is not valid UTF-8")?)?;
-        loader = Box::into_raw(Box::new(StoreLoader { core, uri, objects: None })).cast();
+        let (state, objects) = (SearchState::NotStarted, VecDeque::new());
+        loader = Box::into_raw(Box::new(StoreLoader { core, uri, state, objects })).cast();
         Ok(())
     });
     loader
@@ -83,20 +93,20 @@ unsafe extern "C" fn load(
 ) -> c_int {
     // SAFETY: a loader of ours, used by this call alone.
     let Some(loader) = (unsafe { loader.cast::<StoreLoader>().as_mut() }) else { return 0 };
+    if loader.state == SearchState::Failed {
+        // OpenSSL keeps asking until the end, and each search would be another PIN attempt.
+        loader.state = SearchState::Finished;
+        return 0;
+    }
     report_errors(loader.core, || {
-        let StoreLoader { core, uri, objects } = loader;
-        let objects = match objects {
-            Some(objects) => objects,
-            none => {
-                // After a failure, report the end. OpenSSL keeps asking until then, and each call would be another PIN
-                // attempt.
-                let objects = none.insert(VecDeque::new());
-                // SAFETY: OpenSSL's own function, with the argument that it supplied.
-                log_in(uri, || unsafe { typed(ask?, ask_argument) })?;
-                objects.extend(objects::named(uri, core.version)?);
-                objects
-            }
-        };
+        let StoreLoader { core, uri, state, objects } = loader;
+        if *state == SearchState::NotStarted {
+            *state = SearchState::Failed;
+            // SAFETY: OpenSSL's own function, with the argument that it supplied.
+            log_in(uri, || unsafe { typed(ask?, ask_argument) })?;
+            objects.extend(objects::named(uri, core.version)?);
+            *state = SearchState::Finished;
+        }
         let taken = match objects.pop_front() {
             None => {
                 let message = "the HSM has no such object, or it is another user's";
@@ -148,7 +158,7 @@ unsafe fn typed(ask: PassphraseCallback, argument: *mut c_void) -> Option<Zeroiz
 unsafe extern "C" fn eof(loader: *mut c_void) -> c_int {
     // SAFETY: a loader of ours.
     let loader = unsafe { loader.cast::<StoreLoader>().as_ref() };
-    loader.is_none_or(|loader| loader.objects.as_ref().is_some_and(VecDeque::is_empty)).into()
+    loader.is_none_or(|it| it.state == SearchState::Finished && it.objects.is_empty()).into()
 }
 
 unsafe extern "C" fn close(loader: *mut c_void) -> c_int {
