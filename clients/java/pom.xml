@@ -5,7 +5,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>org.strongroom</groupId>
   <artifactId>strongroom-jce</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <name>Strongroom JCE provider</name>
   <description>Keys in a cluster of HSMs for Java programs, with the classes of AWS CloudHSM's provider</description>
   <licenses>

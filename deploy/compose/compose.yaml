@@ -2,7 +2,7 @@
 # the recovery kit. On one machine this survives the loss of a container, not of the machine.
 
 x-container: &container
-  image: ${STRONGROOM_IMAGE:-strongroom:0.5.0}
+  image: ${STRONGROOM_IMAGE:-strongroom:0.6.0}
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]

@@ -16,7 +16,7 @@ spec:
   initContainers:
     # Copies the PKCS#11 module and the OpenSSL provider.
     - name: install-client
-      image: REGISTRY/strongroom:0.5.0
+      image: REGISTRY/strongroom:0.6.0
       command: [/usr/bin/strongroom, container, install-client, /opt/strongroom]
       securityContext: &restricted
         allowPrivilegeEscalation: false

@@ -7,7 +7,7 @@ pub(crate) const INDEX: &str = "docs/README.md";
 
 /// The only page of the manual that may name the earlier releases.
 const UPGRADING: &str = "docs/manual/operate/upgrading.md";
-const OLD_VERSIONS: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+const OLD_VERSIONS: [&str; 5] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
 
 const MONTHS: &str =
     "January February March April May June July August September October November December";

@@ -13,7 +13,7 @@ use strongroom_tests::{
 };
 
 const TODAY: &str = env!("CARGO_PKG_VERSION");
-pub(crate) const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+pub(crate) const RELEASES: [&str; 5] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
 pub(crate) const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 const BRAINPOOL_PAIR: [&str; 3] = ["--keypairgen", "--key-type", "EC:brainpoolP256r1"];
 
@@ -38,6 +38,11 @@ fn data_stored_by_0_4_0_opens_whole() {
 }
 
 #[test]
+fn data_stored_by_0_5_0_opens_whole() {
+    stored_data_opens("0.5.0");
+}
+
+#[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn servers_stored_by_0_3_0_open_whole() {
     stored_servers_open("stored_servers.py", "0.3.0");
@@ -49,8 +54,23 @@ fn servers_stored_by_0_4_0_open_whole() {
 }
 
 #[test]
+fn servers_stored_by_0_5_0_open_whole() {
+    stored_servers_open("stored_servers.py", "0.5.0");
+}
+
+#[test]
 fn seal_shares_and_credentials_stored_by_0_4_0_open_whole() {
     stored_servers_open("stored_people.py", "0.4.0");
+}
+
+#[test]
+fn seal_shares_and_credentials_stored_by_0_5_0_open_whole() {
+    stored_servers_open("stored_people.py", "0.5.0");
+}
+
+#[test]
+fn approvals_and_deleted_keys_stored_by_0_5_0_open_whole() {
+    stored_servers_open("stored_approvals.py", "0.5.0");
 }
 
 #[test]
@@ -128,6 +148,11 @@ fn hsms_of_0_4_0_and_of_today_are_one_cluster_both_ways() {
 }
 
 #[test]
+fn hsms_of_0_5_0_and_of_today_are_one_cluster_both_ways() {
+    hsms_are_one_cluster("0.5.0");
+}
+
+#[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn servers_of_0_3_0_and_of_today_are_one_cluster_both_ways() {
     servers_are_one_cluster("0.3.0");
@@ -136,6 +161,11 @@ fn servers_of_0_3_0_and_of_today_are_one_cluster_both_ways() {
 #[test]
 fn servers_of_0_4_0_and_of_today_are_one_cluster_both_ways() {
     servers_are_one_cluster("0.4.0");
+}
+
+#[test]
+fn servers_of_0_5_0_and_of_today_are_one_cluster_both_ways() {
+    servers_are_one_cluster("0.5.0");
 }
 
 #[test]
@@ -242,8 +272,9 @@ fn stored_data_opens(version: &str) {
 }
 
 fn stored_servers_open(script: &str, version: &str) {
-    // All releases have the same fixed addresses, but each script has its own.
-    let _alone = alone_in(&kept(&format!("released-addresses-{script}")));
+    // All releases have the same fixed addresses: one set for three servers, and one for a single server.
+    let servers = if script == "stored_servers.py" { 3 } else { 1 };
+    let _alone = alone_in(&kept(&format!("released-addresses-{servers}")));
     let output = run_script(script, ["check".into(), release(), folder().join(version)]);
     assert!(output.contains("as stored"), "{output}");
 }

@@ -26,7 +26,7 @@ use self::status::{CommitAge, Status};
 use crate::run::{Result, at, cores, root, set_verbose, stdout_of};
 
 /// The release that benchmarks and the random operator compare today's programs with.
-pub(crate) const LAST_RELEASE: &str = "0.4.0";
+pub(crate) const LAST_RELEASE: &str = "0.5.0";
 
 /// The archive of its programs, if this machine has it and can run them.
 pub(crate) fn released_programs() -> Option<PathBuf> {
