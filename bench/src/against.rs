@@ -9,7 +9,7 @@ use std::time::Duration;
 use cryptoki_sys::{CKR_FUNCTION_NOT_SUPPORTED, CKR_MECHANISM_INVALID};
 use serde_json::{Value, json};
 use strongroom_client::softhsm2::MODULE_NAME;
-use strongroom_tests::{Scratch, program, release};
+use strongroom_tests::{Scratch, release};
 
 use crate::kmip::RoundProcess;
 use crate::kms::{self, Endpoint};
@@ -59,8 +59,7 @@ struct ReleaseComparison {
 
 /// Fails if a row's median is below [`RATIO_MIN`], or a call needs more round trips.
 pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
-    let unpacked = Scratch::new("bench-releases");
-    let mut comparison = ReleaseComparison::parse(arguments, &unpacked)?;
+    let mut comparison = ReleaseComparison::parse(arguments)?;
     println!("{}", machine());
     println!(
         "today's rate, and its ratio to each release: median of at least {} rounds [95 % interval]",
@@ -89,20 +88,13 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
 }
 
 impl ProgramVersion {
-    /// A folder of programs, or a release in `../shared/released`.
-    fn find(name: &str, unpacked: &Scratch) -> Result<Self, String> {
-        let archive = Path::new("../shared/released").join(name).join("bin.tar.xz");
-        let folder = if Path::new(name).join("strongroom").is_file() {
-            std::path::absolute(name).map_err(|e| e.to_string())?
-        } else if archive.is_file() && !name.contains('/') {
-            std::fs::create_dir_all(unpacked.file(name)).map_err(|e| e.to_string())?;
-            program("tar").arg("-C").arg(unpacked.file(name)).arg("-xJf").arg(archive).ok();
-            unpacked.file(name).join("bin")
-        } else {
-            return Err(format!(
-                "--against {name}: name a version in ../shared/released, or a folder that has `strongroom` and its modules"
-            ));
-        };
+    /// A directory of programs, or a release whose programs `cargo xtask bench` has put into `target/released`.
+    fn find(name: &str) -> Result<Self, String> {
+        let candidates = [PathBuf::from(name), release().with_file_name("released").join(name)];
+        let folder = candidates.iter().find(|it| it.join("strongroom").is_file()).ok_or_else(|| {
+            format!("--against {name}: name a release, or a directory that has `strongroom` and its modules")
+        })?;
+        let folder = std::path::absolute(folder).map_err(|e| e.to_string())?;
         Ok(Self { name: name.to_owned(), folder })
     }
 
@@ -122,13 +114,13 @@ impl ProgramVersion {
 }
 
 impl ReleaseComparison {
-    fn parse(arguments: &[String], unpacked: &Scratch) -> Result<Self, String> {
+    fn parse(arguments: &[String]) -> Result<Self, String> {
         let mut versions = vec![ProgramVersion { name: "today".into(), folder: release() }];
         let (mut rounds, mut names, mut arguments) = (ROUNDS_DEFAULT, Vec::new(), arguments.iter());
         while let Some(argument) = arguments.next() {
             match argument.as_str() {
                 "--against" => {
-                    versions.push(ProgramVersion::find(arguments.next().ok_or(USAGE)?, unpacked)?)
+                    versions.push(ProgramVersion::find(arguments.next().ok_or(USAGE)?)?)
                 }
                 "--rounds" => {
                     let number = arguments.next().and_then(|it| it.parse().ok());

@@ -17,6 +17,7 @@ mod map;
 mod operator;
 mod progress;
 mod release_check;
+mod released;
 mod run;
 mod scripts;
 mod sim;
@@ -48,6 +49,9 @@ cargo xtask COMMAND
                      As root it installs Debian packages: use a throw-away machine. --minutes ends the run
                      after N minutes; NAME runs that item, or else those whose name contains it, stale or not;
                      --since accepts results from that commit on; --list shows what is stale, failed or can't run here
+  released [VERSION…]
+                     the programs of earlier releases, for tests of mixed versions, in target/released: from the
+                     directory in STRONGROOM_RELEASED, or else built once from their commits
   dist [--image] [--lambda] [--windows]
                      build, then pack: a Debian package and a tar archive, in target/dist; --image adds a
                      container image, --lambda a layer for AWS Lambda, --windows the key storage provider
@@ -100,6 +104,7 @@ fn main() -> ExitCode {
         "dist" => dist::dist(rest),
         "test" => test::test(rest),
         "release-check" => release_check::release_check(rest),
+        "released" => released::released(rest),
         "verify" => verify::verify(rest),
         "fix" => verify::fix(),
         "bench" => suites::bench(rest),

@@ -2,9 +2,8 @@
 
 use std::process::Command;
 
-use crate::release_check::{LAST_RELEASE, released_programs};
-use crate::run::{Result, at, root, run, tools};
-use crate::{build, scripts};
+use crate::run::{Result, root, run};
+use crate::{build, released, scripts};
 
 const PACKAGES: [&str; 3] = ["PyKCS11==1.5.20", "boto3==1.43.11", "pykmip==0.11.0"];
 
@@ -15,15 +14,8 @@ pub(crate) fn operator(arguments: &[String]) -> Result {
     }
     let mut script = Command::new(scripts::from_pypi("operator", "python", &PACKAGES)?);
     script.arg(root().join("tests/clients/operator/run.py"));
-    if let Some(archive) = released_programs() {
-        let folder = tools().join(format!("strongroom-{LAST_RELEASE}"));
-        std::fs::create_dir_all(&folder).map_err(at(&folder))?;
-        run(Command::new("tar").arg("-C").arg(&folder).arg("-xJf").arg(archive))?;
-        script.arg("--released").arg(folder.join("bin"));
-    } else {
-        eprintln!(
-            "No server runs {LAST_RELEASE}, unless --released names a folder with its programs."
-        );
+    if !arguments.iter().any(|argument| argument.starts_with("--released")) {
+        script.arg("--released").arg(released::programs(&released::last_version()?)?);
     }
     run(script.args(arguments))
 }

@@ -5,6 +5,7 @@ use std::process::Command;
 use crate::build;
 use crate::debian;
 use crate::dist;
+use crate::released;
 use crate::run::{Result, cargo, release, root, run};
 
 /// Builds, then `strongroom up` with the same flags.
@@ -30,6 +31,10 @@ pub(crate) fn bench(names: &[String]) -> Result {
         return run(Command::new("python3")
             .arg(root().join("bench/console.py"))
             .arg(release().join("strongroom")));
+    }
+    let against = names.windows(2).filter(|pair| pair[0] == "--against").map(|pair| &pair[1]);
+    for version in against.filter(|it| !root().join(it).is_dir()) {
+        released::programs(version)?;
     }
     debian::require(debian::BENCHMARKS)?;
     build::all()?;

@@ -1,7 +1,7 @@
 //! Released formats go on working: stored regions and tokens open whole, no name is gone, and HSMs of a release are one
 //! cluster with today's, both ways, while programs use it.
 //!
-//! `tests/released` has each release's data and names. Its programs are too large to commit.
+//! `tests/released` has each release's data and names. `cargo xtask released` provides its programs.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -363,40 +363,15 @@ fn run_script(script: &str, arguments: impl IntoIterator<Item = PathBuf>) -> Str
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// The path of a release's `strongroom`: unpacked from `../shared/released`, or built from its commit in the long form.
-/// `None` if the test is skipped.
+/// The path of a release's `strongroom`. Only a long form has it built. `None` if the test is skipped.
 pub(crate) fn released_program(version: &str) -> Option<String> {
-    let repository = release().join("../..");
-    let archive = repository.join("../shared/released").join(version).join("bin.tar.xz");
-    let programs = if archive.exists() && cfg!(target_arch = "x86_64") {
-        unpack_release(version, &archive)
-    } else if full() {
-        build_release(version, &repository)
-    } else {
-        skip("a long form without ../shared/released: cargo xtask test --full");
-        return None;
-    };
-    Some(programs.join("strongroom").to_str().expect("a path").to_owned())
-}
-
-/// Unpacks a release's programs once for all tests, and returns their folder.
-fn unpack_release(version: &str, archive: &Path) -> PathBuf {
-    let folder = kept(&format!("released-programs-{version}"));
-    let (_alone, ready) = (alone_in(&folder), folder.join("ready"));
-    if !ready.exists() {
-        program("tar").arg("-C").arg(&folder).arg("-xJf").arg(archive).ok();
-        std::fs::write(ready, "").expect("a mark");
+    let path = release().with_file_name("released").join(version).join("strongroom");
+    if !path.exists() {
+        if !full() {
+            skip(&format!("for lack of {version}'s programs: cargo xtask released {version}"));
+            return None;
+        }
+        program("cargo").args(["xtask", "released", version]).dir(&folder()).ok();
     }
-    folder.join("bin")
-}
-
-/// Builds a release's commit, and returns the folder of its programs.
-fn build_release(version: &str, repository: &Path) -> PathBuf {
-    let commit = std::fs::read_to_string(folder().join(version).join("commit")).expect("a commit");
-    let sources = kept(&format!("strongroom-{version}"));
-    let _alone = alone_in(&sources);
-    let archive = program("git").args(["archive", commit.trim()]).dir(repository).ok();
-    program("tar").arg("-x").dir(&sources).input(archive).ok();
-    program("cargo").args(["build", "--release", "--locked"]).dir(&sources).ok();
-    sources.join("target/release")
+    Some(path.to_str().expect("a path").to_owned())
 }

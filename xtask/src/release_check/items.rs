@@ -5,10 +5,9 @@
 
 use std::fs;
 
-use super::{LAST_RELEASE, released_programs};
-use crate::debian;
 use crate::run::{Result, answers, at, root};
 use crate::test::declared::{self, DeclaredTest};
+use crate::{debian, released};
 
 /// Scenarios of the simulation whose seeds take several times as long as the others'.
 const SLOW_SCENARIOS: [&str; 5] = ["far", "regions", "slow-", "stalled-", "starved"];
@@ -60,12 +59,11 @@ pub(super) enum Requirement {
     Micromamba,
     CxxCompiler,
     X86_64,
-    LastRelease,
 }
 
 impl Requirement {
-    pub(super) const ALL: [Self; 5] =
-        [Self::Root, Self::Micromamba, Self::CxxCompiler, Self::X86_64, Self::LastRelease];
+    pub(super) const ALL: [Self; 4] =
+        [Self::Root, Self::Micromamba, Self::CxxCompiler, Self::X86_64];
 
     /// Those that a test's `#[ignore]` reason names.
     fn in_reason(reason: &str) -> Vec<Self> {
@@ -80,10 +78,6 @@ impl Requirement {
             Self::Micromamba => (answers("micromamba", &["--version"]), "micromamba".to_owned()),
             Self::CxxCompiler => (answers("c++", &["--version"]), "a C++ compiler".to_owned()),
             Self::X86_64 => (cfg!(target_arch = "x86_64"), "an x86-64 machine".to_owned()),
-            Self::LastRelease => (
-                released_programs().is_some(),
-                format!("../shared/released/{LAST_RELEASE}, on x86-64"),
-            ),
         };
         (!is_met).then(|| format!("needs {missing}"))
     }
@@ -119,7 +113,7 @@ pub(super) fn all() -> Result<Vec<Item>> {
 
 /// The items that are commands of xtask.
 fn commands() -> Result<Vec<Item>> {
-    use Requirement::{CxxCompiler, LastRelease, Micromamba, Root};
+    use Requirement::{CxxCompiler, Micromamba, Root};
     let mut items = Vec::new();
     let mut add = |name: &str, command: &str, usage, requirements: &[Requirement]| {
         let (name, command) = (name.to_owned(), Some(command.to_owned()));
@@ -129,8 +123,8 @@ fn commands() -> Result<Vec<Item>> {
     add("reproduce", "reproduce", CpuUsage::AllCores, &[]);
     add("appliance-image", "dist --appliance", CpuUsage::AllCores, &[Requirement::X86_64]);
     add("mutants", "sim --mutants", CpuUsage::AllCores, &[]);
-    let bench = format!("bench --against {LAST_RELEASE}");
-    add("bench", &bench, CpuUsage::AllCores, &[Root, LastRelease]);
+    let bench = format!("bench --against {}", released::last_version()?);
+    add("bench", &bench, CpuUsage::AllCores, &[Root]);
     for scenario in quoted_after("name: \"", "sim/src/scenario.rs")? {
         let is_slow = SLOW_SCENARIOS.iter().any(|slow| scenario.contains(slow));
         // One seed of the first kills 1,000 leaders.
@@ -148,7 +142,7 @@ fn commands() -> Result<Vec<Item>> {
         let seeds: Vec<_> = (first..first + OPERATOR_SEEDS).map(|seed| seed.to_string()).collect();
         let name = format!("operator::seeds_{first}_to_{}", first + OPERATOR_SEEDS - 1);
         let command = format!("operator --steps 10 --seed {}", seeds.join(" "));
-        add(&name, &command, CpuUsage::AllCores, &[Root, LastRelease]);
+        add(&name, &command, CpuUsage::AllCores, &[Root]);
     }
     add("fuzz::coverage", "fuzz coverage", CpuUsage::AllCores, &[CxxCompiler, Micromamba]);
     add("fuzz::model", "fuzz model", CpuUsage::AllCores, &[]);

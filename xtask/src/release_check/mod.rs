@@ -15,7 +15,6 @@ mod status;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -24,15 +23,6 @@ use self::items::{Item, Requirement};
 use self::record::{Entry, Record};
 use self::status::{CommitAge, Status};
 use crate::run::{Result, at, cores, root, set_verbose, stdout_of};
-
-/// The release that benchmarks and the random operator compare today's programs with.
-pub(crate) const LAST_RELEASE: &str = "0.5.0";
-
-/// The archive of its programs, if this machine has it and can run them.
-pub(crate) fn released_programs() -> Option<PathBuf> {
-    let archive = root().join("../shared/released").join(LAST_RELEASE).join("bin.tar.xz");
-    (archive.exists() && cfg!(target_arch = "x86_64")).then_some(archive)
-}
 
 #[derive(Default)]
 struct Options {

@@ -23,7 +23,7 @@ pub(crate) use self::times::Times;
 pub(crate) use self::wanted::Wanted;
 use crate::debian::Environment;
 use crate::run::{Result, background_cargo, root, set_verbose};
-use crate::{build, debian, dependencies, dist, tidy, verify};
+use crate::{build, debian, dependencies, dist, released, tidy, verify};
 
 /// The options that add tests. A test that needs some has them in its `#[ignore]` reason.
 #[derive(Clone, Copy, Default)]
@@ -151,6 +151,7 @@ pub(crate) fn prepare(
 
 fn pack_and_build_tests(scope: Scope, wanted: &Wanted, times: &mut Times) -> Result<Vec<Program>> {
     if wanted.product {
+        released::keep_provided()?;
         build::java_provider()?;
     }
     if wanted.packages {

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::debian::DEBIAN_PATH;
+use crate::released;
 use crate::run::{Result, answers, at, entries, run, stdout_of};
 
 const USER: &str = "strongroom-test";
@@ -19,11 +20,9 @@ const USER: &str = "strongroom-test";
 const LIMITS: [&str; 2] = ["--memlock=8388608", "--nofile=1024:"];
 
 /// The directories of `target` that the user only reads.
-const BUILD_OUTPUTS: [&str; 3] = ["debug", "release", "dist"];
+const BUILD_OUTPUTS: [&str; 4] = ["debug", "release", "dist", released::DIRECTORY];
 /// The directory of `target` that the tests of both users write. It is the user's: see `strongroom_tests::alone_in`.
 const DOWNLOADS: &str = "suites";
-/// The programs of released versions, from the repository's parent directory.
-const RELEASES: &str = "shared/released";
 
 /// Variables that name root's own directories.
 const ROOT_VARIABLES: [&str; 6] = ["CARGO", "LD_LIBRARY_PATH", "PYENV", "RUSTUP", "TMPDIR", "XDG_"];
@@ -57,8 +56,6 @@ impl OrdinaryUser {
         let replaced = closed.unwrap_or(repository);
         let staged = |path: &Path| Some(user.staging.join(path.strip_prefix(replaced).ok()?));
         let copy = staged(repository).ok_or("the repository is outside its parent directory")?;
-        let releases = repository.with_file_name(RELEASES);
-        let staged_releases = staged(&releases).filter(|_| releases.exists());
 
         copy_files(repository, files, &copy)?;
         for name in BUILD_OUTPUTS.into_iter().filter(|name| target.join(name).exists()) {
@@ -70,9 +67,6 @@ impl OrdinaryUser {
         give_to_user(&downloads)?;
         user.add_mount(downloads, copy.join("target").join(DOWNLOADS))?;
         user.add_rust(&copy.join("target/rust"))?;
-        if let Some(destination) = staged_releases {
-            user.add_mount(releases, destination)?;
-        }
         give_to_user(&user.staging)?;
         user.mounts.push([user.staging.clone(), replaced.to_owned()]);
         Ok(user)

@@ -16,6 +16,7 @@ use super::summary::{Counts, Summary};
 use super::times::CpuTicks;
 use crate::debian::Environment;
 use crate::progress::Progress;
+use crate::released;
 use crate::run::{Result, cores, is_verbose, stdout_of};
 use crate::supervisor::{self, Outcome};
 
@@ -229,9 +230,11 @@ Its log: {}
         Some(GroupResult { results, cpu_seconds, report })
     }
 
-    /// `--system` provides all that tests need, so there only a long form may skip itself.
+    /// `--system` provides all that tests need but the programs of releases. So there only a long form or a test of
+    /// mixed versions may skip itself.
     fn judge(&self, result: TestResult) -> TestResult {
         match result {
+            TestResult::Skipped(ref reason) if reason.contains(released::COMMAND) => result,
             TestResult::Skipped(reason) if self.scope.system && self.scope.covers(&reason) => {
                 TestResult::Failed(format!("it was skipped under --system: {reason}"))
             }

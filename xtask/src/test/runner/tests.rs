@@ -105,7 +105,7 @@ fn skips_are_counted_with_their_reasons() {
 fn only_marked_tests_run_as_root_even_in_a_closed_directory() {
     let fixture = Fixture::new("users");
     let (closed, folder) = (&fixture.0.folder, fixture.0.folder.join("clone"));
-    let (release, releases) = (folder.join("target/release"), closed.join("shared/released"));
+    let (release, releases) = (folder.join("target/release"), folder.join("target/released"));
     for directory in [&release, &releases] {
         fs::create_dir_all(directory).unwrap();
     }
