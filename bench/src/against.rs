@@ -119,9 +119,7 @@ impl ReleaseComparison {
         let (mut rounds, mut names, mut arguments) = (ROUNDS_DEFAULT, Vec::new(), arguments.iter());
         while let Some(argument) = arguments.next() {
             match argument.as_str() {
-                "--against" => {
-                    versions.push(ProgramVersion::find(arguments.next().ok_or(USAGE)?)?)
-                }
+                "--against" => versions.push(ProgramVersion::find(arguments.next().ok_or(USAGE)?)?),
                 "--rounds" => {
                     let number = arguments.next().and_then(|it| it.parse().ok());
                     rounds = number

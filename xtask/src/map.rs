@@ -1,10 +1,11 @@
-//! ARCHITECTURE.md's tables of crates must list the dependencies that each `Cargo.toml` has, and servers must not depend
-//! on the control plane.
+//! ARCHITECTURE.md's tables of crates must list the dependencies that each `Cargo.toml` has. Servers must not depend
+//! on the control plane, nor the planner on a crate that does I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 const SERVER_CRATES: [&str; 2] = ["server", "owner"];
 const CONTROL_PLANE_CRATES: [&str; 5] = ["control", "console", "diagnosis", "host-agent", "region"];
+const CRATES_WITHOUT_IO: [&str; 6] = ["description", "escape", "planner", "uri", "vault", "wire"];
 
 /// Compares the tables with the manifests, given by crate. A row lists exactly the direct dependencies, or says `all`.
 pub(crate) fn check(architecture: &str, manifests: &BTreeMap<String, String>) -> Vec<String> {
@@ -28,18 +29,22 @@ pub(crate) fn check(architecture: &str, manifests: &BTreeMap<String, String>) ->
 
 fn forbidden_dependencies(manifests: &BTreeMap<String, String>) -> Vec<String> {
     let mut findings = Vec::new();
-    for start in SERVER_CRATES {
+    let mut forbid = |start, is_forbidden: fn(&str) -> bool| {
         let (mut reached, mut next) = (BTreeSet::new(), vec![start]);
         while let Some(name) = next.pop() {
             if reached.insert(name) {
                 next.extend(manifests.get(name).into_iter().flat_map(|it| dependencies(it)));
             }
         }
-        let forbidden = CONTROL_PLANE_CRATES.into_iter().filter(|name| reached.contains(name));
+        let forbidden = reached.into_iter().filter(|name| is_forbidden(name));
         findings.extend(
             forbidden.map(|name| format!("`{start}` must not depend on `{name}`, directly or not")),
         );
+    };
+    for start in SERVER_CRATES {
+        forbid(start, |name| CONTROL_PLANE_CRATES.contains(&name));
     }
+    forbid("planner", |name| !CRATES_WITHOUT_IO.contains(&name));
     findings
 }
 
@@ -63,14 +68,21 @@ fn dependencies(manifest: &str) -> BTreeSet<&str> {
 mod tests {
     use super::*;
 
+    fn manifest(name: &str, used: &str) -> (String, String) {
+        (name.to_owned(), format!("[package]\n[dependencies]\nstrongroom-{used}.workspace = true"))
+    }
+
+    #[test]
+    fn planner_must_not_reach_a_crate_with_io() {
+        let manifests = [manifest("planner", "description"), manifest("description", "files")];
+        assert_eq!(
+            forbidden_dependencies(&manifests.into()),
+            ["`planner` must not depend on `files`, directly or not"]
+        );
+    }
+
     #[test]
     fn indirect_dependency_on_the_control_plane_is_found() {
-        let manifest = |name: &str, used: &str| {
-            (
-                name.to_owned(),
-                format!("[package]\n[dependencies]\nstrongroom-{used}.workspace = true"),
-            )
-        };
         let findings = |used| {
             forbidden_dependencies(
                 &[manifest("server", "provisioner"), manifest("provisioner", used)].into(),

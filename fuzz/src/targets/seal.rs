@@ -3,8 +3,9 @@
 use std::sync::OnceLock;
 
 use strongroom_crypto::SecretBytes;
+use strongroom_description::SealSetting;
 use strongroom_seal::{FileSeal, PassphraseSeal, Seal, SealHeader, fuzzing, write_atomically};
-use strongroom_seal_providers::{SealSetting, tpm};
+use strongroom_seal_providers::tpm;
 use strongroom_server::setup::OptionsFile;
 
 const SECRET: &[u8] = b"the secrets of an HSM";

@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use prost::Message as _;
 use strongroom_cluster::{MemberRole, Node};
+use strongroom_description::ServerInfo;
 use strongroom_planner::{ClaimedServer, HsmReport, ServerState, UnavailableReason};
-use strongroom_protocols::server::ServerInfo;
 use strongroom_vault::level::OWNER_RESETS_GATEWAY_USERS;
 use strongroom_vault::{Departure, MajorityContact, NodeId, Phase, Replicator as _, State};
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};

@@ -7,9 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use strongroom_cluster::Node;
-use strongroom_description::{ClusterDescription, ServerLocation};
+use strongroom_description::{ClusterDescription, GatewayInfo, ServerLocation};
 use strongroom_planner::Target;
-use strongroom_protocols::server::GatewayInfo;
 use strongroom_vault::{Departure, Replicator as _, State};
 use strongroom_wire::ownership::AccessList;
 

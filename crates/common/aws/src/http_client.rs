@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_files::pem;
+pub use strongroom_uri::parse_endpoint;
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use ureq::Agent;
 use ureq::config::ConfigBuilder;
@@ -87,15 +88,4 @@ impl HttpSettings {
             .http_status_as_error(false)
             .max_redirects(0)
     }
-}
-
-/// Parses a server's URL.
-///
-/// # Errors
-/// A message, if it is not an HTTP or HTTPS URL with a host.
-pub fn parse_endpoint(url: &str) -> Result<Uri, String> {
-    let is_http = |uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https"));
-    url.parse().ok().filter(is_http).ok_or_else(|| {
-        format!("invalid endpoint `{url}`: expected a URL that begins with https:// or http://")
-    })
 }

@@ -7,7 +7,6 @@
 #![forbid(unsafe_code)]
 
 pub mod csv;
-pub mod escape;
 mod hex;
 pub mod json;
 pub mod key;
@@ -25,6 +24,7 @@ use zeroize::Zeroizing;
 
 pub use hex::{from_hex, hex};
 pub use pipes::{PipeCache, pipe_id};
+pub use strongroom_escape as escape;
 
 /// A longer file is the wrong file. A system's whole CA bundle fits.
 const FILE_BYTES_MAX: u64 = 4 << 20;

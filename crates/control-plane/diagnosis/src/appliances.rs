@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use strongroom_description::HsmDescription;
+use strongroom_description::{HsmDescription, ServerInfo};
 use strongroom_files::escape;
 use strongroom_planner::with_appliance_options;
-use strongroom_protocols::server::{ServerInfo, ServerRequest};
+use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::driver::{ServerClient, in_parallel};
 use strongroom_wire::admin::StatusReply;

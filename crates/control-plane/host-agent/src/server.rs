@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
-use strongroom_description::HsmDescription;
+use strongroom_description::{HsmDescription, SealSetting};
 use strongroom_protocols::agent::{
     AgentReply, AgentRequest, BackupKeyFiles, HostCapacity, HsmFiles, LINE_BYTES_MAX,
 };
@@ -17,7 +17,6 @@ use strongroom_provisioner::certificates::pinned_tls;
 use strongroom_provisioner::directory::{HostDir, create_private_dir, read_json, write_json};
 use strongroom_provisioner::driver::{Driver as _, Process, host_backup_key};
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates, usage};
-use strongroom_seal_providers::SealSetting;
 use zeroize::Zeroizing;
 
 use crate::supervision::{HsmSupervisor, lock};

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_description::{ClusterDescription, HsmDescription, SealSetting};
 use strongroom_hsm::{EXIT_SECRET_REFUSED, LogDestination};
 use strongroom_protocols::agent::HostBackupKey;
 use strongroom_provisioner::directory::{
@@ -22,7 +22,6 @@ use strongroom_provisioner::directory::{
 use strongroom_provisioner::driver::{Backoff, Process, Supervisor, host_backup_key};
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_seal::write_atomically;
-use strongroom_seal_providers::SealSetting;
 
 use crate::server::AgentSettings;
 

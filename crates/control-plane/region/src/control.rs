@@ -23,6 +23,7 @@ use strongroom_provisioner::directory::{ClusterDir, Region, clusters, create_pri
 use strongroom_provisioner::driver::{DeploymentMode, Process};
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
+use strongroom_seal_providers::SealSettingExt;
 use strongroom_wire::health::{Problem, ProblemKind};
 use zeroize::Zeroizing;
 

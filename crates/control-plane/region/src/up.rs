@@ -7,7 +7,7 @@
 use std::fs::{File, TryLockError};
 use std::path::PathBuf;
 
-use strongroom_description::{ClusterDescription, GatewayKind};
+use strongroom_description::{ClusterDescription, GatewayKind, SealSetting};
 use strongroom_hsm::{mode_name, new_hsm_id};
 use strongroom_provisioner::directory::{
     ClusterDir, Region, RestartMarker, copies, create_private_dir, markers, relocation,
@@ -16,7 +16,6 @@ use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::reconcile::{Reconciler, users};
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
-use strongroom_seal_providers::SealSetting;
 
 use crate::control::PublishedServices;
 use crate::identity::{RegionIdentity, SeedFile};

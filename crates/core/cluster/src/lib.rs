@@ -65,7 +65,7 @@ mod transport;
 mod trust_records;
 mod voter_selection;
 
-pub use departure::{DEPARTURE_TIMEOUT, RemainingMember, RemovalObstacle, check_remaining};
+pub use departure::DEPARTURE_TIMEOUT;
 pub use error::Error;
 pub use node::{Node, NodeCounters};
 pub use options::{

@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use openraft::error::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, ServerState};
-use strongroom_vault::{Member, NodeId};
+use strongroom_vault::{Member, NodeId, RemainingMember, check_remaining};
 use strongroom_wire::PORT_PEERS;
 use strongroom_wire::peer::{PeerOperation, PeerResult, TimeoutNow};
 use tokio::time::Instant;
 
 use crate::convert::{to_wire_log_id, to_wire_vote};
-use crate::departure::{PendingDeparture, RemainingMember, check_remaining};
+use crate::departure::PendingDeparture;
 use crate::raft::{ENTRIES_SENT_MAX, Metrics, Raft};
 use crate::shared::{NodeShared, is_witness, voters};
 use crate::storage::DiskJob;

@@ -81,7 +81,6 @@ pub use process::run;
 pub use process::salvage::examine_store;
 pub use server::health::unlocked_memory;
 pub use softhsm2::{TokenDirectoryOptions, serve_token_directory, start_token_directory};
-pub use strongroom_cluster::{RemainingMember, RemovalObstacle, check_remaining};
 pub use strongroom_store::DiskReserve;
 
 /// Locks a mutex, even if a former holder has panicked.

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, kill_process, kill_process_group, wait,
 };
+use strongroom_description::seal::tpm::DEFAULT_DEVICE;
 use strongroom_protocols::appliance::layout::{SERVER_DIR, TOKEN_FILE};
 use strongroom_protocols::server::AUDIT_BYTES_MAX_DEFAULT;
-use strongroom_seal_providers::tpm::DEFAULT_DEVICE;
 
 use crate::console::ServerConsole;
 use crate::power::PowerButton;

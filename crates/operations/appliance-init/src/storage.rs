@@ -10,10 +10,11 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use strongroom_crypto::SecretBytes;
+use strongroom_description::seal::tpm::DEFAULT_DEVICE;
 use strongroom_protocols::appliance::layout::{
     CLAIM_FILE, DISK_BYTES_MIN, HSMS_DIR, LOCKED_FILE, SEAL_FILE,
 };
-use strongroom_seal_providers::tpm::{ApplianceTpm, BootMeasurements, DEFAULT_DEVICE};
+use strongroom_seal_providers::tpm::{ApplianceTpm, BootMeasurements};
 
 use crate::disk::BootDisk;
 use crate::disk_watch::{self, ExpectedSeal};

@@ -1,6 +1,7 @@
 //! The two gateways, and the names by which they differ.
 
 use serde::{Deserialize, Serialize};
+use strongroom_wire::health::Problem;
 
 /// A gateway's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -46,5 +47,17 @@ impl GatewayKind {
             Self::Kms => "STRONGROOM_KMS_PIN",
             Self::Kmip => "STRONGROOM_KMIP_PIN",
         }
+    }
+
+    /// How a server's message begins if this gateway serves no client. "start", "answer" or "work" follows. Released
+    /// versions recognise these words, so they must not change.
+    pub fn failure_prefix(self) -> String {
+        format!("its {} gateway does not ", self.command().to_uppercase())
+    }
+
+    /// The gateway that a server's problem reports as failed.
+    pub fn failed_in(problem: &Problem) -> Option<Self> {
+        let (_, own) = problem.message.strip_prefix("the server ")?.split_once(": ")?;
+        Self::ALL.into_iter().find(|kind| own.starts_with(&kind.failure_prefix()))
     }
 }

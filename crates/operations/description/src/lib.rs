@@ -1,20 +1,23 @@
-//! The content of `region.json`: which HSMs a cluster should have, and where they run.
+//! The content of `region.json`: which HSMs a cluster should have, and where they run. And what a server reports of itself.
 //!
-//! These are plain values. The provisioner reads and writes the file.
+//! These are plain values, so that the planner can use them without I/O. The provisioner reads and writes the file.
 
 #![forbid(unsafe_code)]
 
 mod gateway_kind;
+pub mod seal;
+mod server_info;
 mod server_location;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use strongroom_seal_providers::SealSetting;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS};
 
 pub use self::gateway_kind::GatewayKind;
+pub use self::seal::SealSetting;
+pub use self::server_info::{ApplianceIdentity, GatewayInfo, ServerInfo};
 pub use self::server_location::ServerLocation;
 
 /// The length of [`ClusterDescription::departed`].

@@ -4,13 +4,11 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use strongroom_aws::storage::Storage;
-use strongroom_description::ServerLocation;
+use strongroom_description::{ApplianceIdentity, ServerLocation};
 use strongroom_files::escape;
 use strongroom_planner::{ApplianceRequest, Observation, StepEffect, Target};
 use strongroom_protocols::appliance::messages::{MachineHash, qualifying_data};
-use strongroom_protocols::appliance::settings::{
-    ApplianceIdentity, ApplianceSettings, AwsAccessKey,
-};
+use strongroom_protocols::appliance::settings::{ApplianceSettings, AwsAccessKey};
 use strongroom_protocols::server::{ServerReply, ServerRequest, UNCLAIMED_APPLIANCE};
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::{Driver as _, ServerClient, ServerConnection, ServerIdentity};

@@ -1,8 +1,8 @@
 //! Takes an unclaimed server. The proof goes both ways, because a false server would be given all keys.
 
-use strongroom_description::{ClusterDescription, ServerLocation};
+use strongroom_description::{ApplianceIdentity, ClusterDescription, ServerLocation};
 use strongroom_pki::Certificate;
-use strongroom_protocols::appliance::settings::{ApplianceIdentity, ApplianceSettings};
+use strongroom_protocols::appliance::settings::ApplianceSettings;
 use strongroom_protocols::server::{ClaimToken, ServerClaim, ServerRequest, server_fingerprint};
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::{ServerConnection, ServerIdentity};

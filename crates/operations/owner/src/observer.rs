@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use strongroom_description::{ClusterDescription, ServerLocation};
+use strongroom_description::{ApplianceIdentity, ClusterDescription, ServerLocation};
 use strongroom_hsm::new_hsm_id;
 use strongroom_kit::RecoveryKit;
 use strongroom_pki::calendar;
@@ -12,7 +12,6 @@ use strongroom_planner::{
     ClaimedServer, DirectoryState, HsmReport, Observation, ObservedServer, ServerState,
     UnavailableReason,
 };
-use strongroom_protocols::appliance::settings::ApplianceIdentity;
 use strongroom_protocols::server::{ServerRequest, server_fingerprint};
 use strongroom_provisioner::admin::{AdminClient, impairment};
 use strongroom_provisioner::directory::OwnerDir;
@@ -114,7 +113,7 @@ fn ask(
             new_hsm_id: server_fingerprint(&connection.certificate),
         });
     };
-    let appliance = ApplianceIdentity::of(&connection.certificate);
+    let appliance = ApplianceIdentity::among(&connection.certificate.uris);
     let report = |connection: ServerConnection| {
         let status = AdminClient::over(
             connection.into_stream(),

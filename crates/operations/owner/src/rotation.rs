@@ -3,12 +3,11 @@
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
-use strongroom_description::{GatewayKind, HsmDescription};
+use strongroom_description::{ApplianceIdentity, GatewayKind, HsmDescription};
 use strongroom_files::escape::shell_quote;
 use strongroom_kit::{KitHolders, RecoveryKit};
 use strongroom_planner::gateways::password_generation;
 use strongroom_planner::{Command, Observation, Refusal, RefusalReason, RotationStep, StepEffect};
-use strongroom_protocols::appliance::settings::ApplianceIdentity;
 use strongroom_protocols::message_kinds::former_kit_clients;
 use strongroom_provisioner::admin::ownership_of;
 use strongroom_provisioner::directory::OwnerDir;
@@ -202,7 +201,7 @@ fn commit(
         let server =
             ServerClient::of(owner_dir, hsm).ok_or_else(|| Error::unknown_hsm(&hsm.hsm_id))?;
         let shown = server.open()?.certificate;
-        let appliance = ApplianceIdentity::of(&shown).map(|it| it.to_uri());
+        let appliance = ApplianceIdentity::among(&shown.uris).map(|it| it.to_uri());
         Ok(kit.sign_server(&shown, &hsm.hsm_id, appliance)?)
     };
     let anchor = |kit: &RecoveryKit| kit.customer_ca().certificate.der().to_vec();

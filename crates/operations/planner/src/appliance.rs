@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
-use strongroom_protocols::appliance::settings::ApplianceIdentity;
+use strongroom_description::{
+    ApplianceIdentity, ClusterDescription, HsmDescription, ServerLocation,
+};
 use strongroom_vault::level::HAS_APPLIANCE_RULES;
 use strongroom_wire::appliance::{ApplianceRules, VerifiedAppliance};
 use strongroom_wire::health::ProblemKind;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
-use strongroom_protocols::appliance::settings::ApplianceIdentity;
-use strongroom_protocols::server::ServerInfo;
+use strongroom_description::{
+    ApplianceIdentity, ClusterDescription, HsmDescription, ServerInfo, ServerLocation,
+};
 use strongroom_vault::LEVEL;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::message::{ClusterPhase, MemberRole};

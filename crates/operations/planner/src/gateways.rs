@@ -4,8 +4,9 @@
 //! changes the password that it knew. Logins with the old password go on while the gateways restart one by one, and the
 //! cluster reports them until they are ended.
 
-use strongroom_description::{ClusterDescription, GatewayDescription, GatewayKind, HsmDescription};
-use strongroom_protocols::server::GatewayInfo;
+use strongroom_description::{
+    ClusterDescription, GatewayDescription, GatewayInfo, GatewayKind, HsmDescription,
+};
 use strongroom_vault::level::{HAS_WORKLOAD_LOGINS, OWNER_RESETS_GATEWAY_USERS};
 use strongroom_wire::admin::StatusReply;
 

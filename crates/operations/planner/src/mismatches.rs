@@ -4,7 +4,7 @@
 use strongroom_description::{
     ClusterDescription, GatewayKind, HsmDescription, PendingRemoval, ServerLocation,
 };
-use strongroom_files::escape::shell_quote;
+use strongroom_escape::shell_quote;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 
 use crate::{DirectoryState, Refusal, RefusalReason};

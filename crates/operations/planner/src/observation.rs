@@ -3,9 +3,9 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
-use strongroom_protocols::appliance::settings::ApplianceIdentity;
-use strongroom_protocols::server::ServerInfo;
+use strongroom_description::{
+    ApplianceIdentity, ClusterDescription, HsmDescription, ServerInfo, ServerLocation,
+};
 use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::ownership::UnfinishedCommand;
 use strongroom_wire::refusal::RefusalKind;

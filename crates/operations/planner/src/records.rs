@@ -4,7 +4,7 @@
 //! replaces which, and that the old one is distrusted. It admits no server, and no command acts on it unasked.
 
 use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
-use strongroom_files::escape::shell_quote;
+use strongroom_escape::shell_quote;
 use strongroom_vault::level::RECORDS_OWNER_COMMANDS;
 use strongroom_wire::ownership::{CommandKind, Ownership, PlannedServer, UnfinishedCommand};
 

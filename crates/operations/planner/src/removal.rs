@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use strongroom_cluster::{RemainingMember, RemovalObstacle, check_remaining};
 use strongroom_description::{HsmDescription, PendingRemoval};
+use strongroom_vault::{RemainingMember, RemovalObstacle, check_remaining};
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::MemberRole;

@@ -1,7 +1,6 @@
 //! `renew`: renews all that the kit has signed and that can expire, and finishes what an interrupted command has left.
 
 use strongroom_description::GatewayKind;
-use strongroom_protocols::message_kinds::failed_gateway;
 
 use crate::planner::{MapRefusal as _, Need, Planner};
 use crate::{GatewayStep, ReclaimRequest, RotationStep, Step, Target};
@@ -34,7 +33,7 @@ impl Planner<'_> {
                 .status()
                 .iter()
                 .flat_map(|it| &it.problems)
-                .filter_map(failed_gateway)
+                .filter_map(GatewayKind::failed_in)
                 .collect();
             for kind in
                 server.info.gateways.iter().map(|it| it.kind).filter(|kind| failed.contains(kind))

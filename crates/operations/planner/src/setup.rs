@@ -1,7 +1,7 @@
 //! `init` and `restore`: a new cluster, empty or from a backup.
 
 use strongroom_description::{HsmDescription, ServerLocation};
-use strongroom_files::escape;
+use strongroom_escape as escape;
 use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::message::ClusterPhase;
 use strongroom_wire::ownership::{CommandKind, UnfinishedCommand};

@@ -4,8 +4,9 @@
 
 use std::fmt;
 
-use strongroom_description::{ClusterDescription, GatewayKind, HsmDescription, ServerLocation};
-use strongroom_protocols::server::GatewayInfo;
+use strongroom_description::{
+    ClusterDescription, GatewayInfo, GatewayKind, HsmDescription, ServerLocation,
+};
 use strongroom_wire::ownership::UnfinishedCommand;
 
 use crate::{ApplianceStep, ReclaimRequest};

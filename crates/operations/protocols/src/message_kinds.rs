@@ -3,7 +3,6 @@
 //! Versions up to 0.4.0 send no codes, and recognise these words themselves, so the words must not change. Receivers decide
 //! by what this module returns.
 
-use strongroom_description::GatewayKind;
 use strongroom_hsm::{NO_BACKUP_RECIPIENT, PANIC_PREFIX};
 use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::refusal::RefusalKind;
@@ -86,17 +85,6 @@ pub fn mentions_panic(message: &str) -> bool {
     message.contains(PANIC_PREFIX)
 }
 
-/// How a server's message begins if this gateway serves no client. "start", "answer" or "work" follows.
-pub fn gateway_failure_prefix(kind: GatewayKind) -> String {
-    format!("its {} gateway does not ", kind.command().to_uppercase())
-}
-
-/// The gateway that a server's problem reports as failed.
-pub fn failed_gateway(problem: &Problem) -> Option<GatewayKind> {
-    let (_, own) = problem.message.strip_prefix("the server ")?.split_once(": ")?;
-    GatewayKind::ALL.into_iter().find(|kind| own.starts_with(&gateway_failure_prefix(*kind)))
-}
-
 /// The cause in a gateway's answer to `/ping`, if the cluster refuses its login.
 pub fn refused_gateway_login(answer: &str) -> Option<&str> {
     answer.split_once(": ").filter(|(_, cure)| cure.contains("restart")).map(|(cause, _)| cause)
@@ -122,6 +110,8 @@ pub fn with_gateway_cure(message: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_description::GatewayKind;
+
     use super::*;
 
     #[test]
@@ -150,14 +140,14 @@ mod tests {
         let message =
             "the server a: its KMIP gateway does not start: its KMS gateway does not start";
         let problem = Problem::new(ProblemKind::GatewayDown, message);
-        assert_eq!(failed_gateway(&problem), Some(GatewayKind::Kmip));
+        assert_eq!(GatewayKind::failed_in(&problem), Some(GatewayKind::Kmip));
     }
 
     #[test]
     fn released_servers_message_is_recognised_and_gets_a_working_cure() {
         let released = "the server a: its KMIP gateway does not start: the user is locked after too many failed \
                         logins: ask an admin (or the SO) to set a new password";
-        let failed = |message| failed_gateway(&Problem::new(ProblemKind::Other, message));
+        let failed = |message| GatewayKind::failed_in(&Problem::new(ProblemKind::Other, message));
         assert_eq!(failed(released), Some(GatewayKind::Kmip));
         assert_eq!(
             with_gateway_cure(released),

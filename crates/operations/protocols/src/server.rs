@@ -4,14 +4,12 @@
 //! reads nothing but a [`TokenProof`]. After that come one [`ServerRequest`] and one [`ServerReply`], each a line of JSON.
 //! A refusal is followed by one more line with its code, which released callers don't read.
 
-use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::net::IpAddr;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use strongroom_crypto::symmetric::{hmac_sha256, verify_hmac};
-use strongroom_description::GatewayKind;
+use strongroom_description::{GatewayInfo, GatewayKind, ServerInfo};
 use strongroom_files::hex;
 use strongroom_monitoring::HostReport;
 use strongroom_pki::Certificate;
@@ -201,48 +199,6 @@ pub struct ServerClaim {
     pub founds: bool,
 }
 
-/// A server's state.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct ServerInfo {
-    /// Whether its cluster is in FIPS mode.
-    pub fips: bool,
-    /// Its HSM's device certificate, PEM; none before the first start.
-    pub device_certificate: Option<String>,
-    /// Its HSM's record of destroying its secrets.
-    pub zeroised: Option<Vec<u8>>,
-    /// The caller's address, as the server sees it.
-    pub caller: Option<IpAddr>,
-    /// Its gateways.
-    pub gateways: Vec<GatewayInfo>,
-    /// Why it can't store backups or audit logs, with the cure. Version 0.3.0 does not say.
-    #[serde(default)]
-    pub unwritable: Vec<String>,
-    /// Its program's version. Version 0.3.0 does not say.
-    #[serde(default)]
-    pub version: String,
-    /// As in its [`ServerClaim`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub founds: bool,
-    /// Whether it is an appliance with stored settings that only a restart will apply.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_pending_settings: bool,
-    /// An appliance's [`ApplianceSettings::summary`] of its stored settings.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub settings: BTreeMap<String, String>,
-}
-
-impl ServerInfo {
-    /// Whether it knows [`ServerRequest::ReadLog`].
-    pub fn keeps_log(&self) -> bool {
-        !self.is_version_0_3() && !self.version.starts_with("0.4.")
-    }
-
-    /// Whether it is of the first version that had servers.
-    pub fn is_version_0_3(&self) -> bool {
-        self.version.is_empty()
-    }
-}
-
 /// A place in a server's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPosition {
@@ -270,24 +226,6 @@ pub struct LogLine {
     pub source: String,
     /// Without its newline.
     pub text: String,
-}
-
-/// What a server's gateway was given.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GatewayInfo {
-    /// Which gateway.
-    pub kind: GatewayKind,
-    /// The generation of its password.
-    pub generation: u64,
-    /// The names in its TLS certificate, its server's first.
-    pub names: Vec<String>,
-    /// One more: the address by which the owner reaches the server, if not by its name.
-    pub via: Option<String>,
-    /// When that certificate expires, in seconds since 1970. A KMIP gateway renews its own.
-    pub expires: Option<u64>,
-    /// Whether the owner has enrolled its key. Otherwise it logs in by password.
-    #[serde(default)]
-    pub has_key: bool,
 }
 
 /// What a server needs to run a gateway.

@@ -5,9 +5,8 @@
 
 use std::io::{self, Read, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::{Command, Stdio};
-use std::str::FromStr;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,12 +15,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 use strongroom_crypto::SecretBytes;
+use strongroom_description::seal::CommandSetting;
 use strongroom_files::hex;
 use strongroom_seal::ExternalSeal;
 use zeroize::Zeroizing;
 
+use super::failed;
 use super::helper::KeyWrapper;
-use super::{absolute_path, failed};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// For the pipes to close once the program has exited.
@@ -33,26 +33,10 @@ const MESSAGE_CHARS_MAX: usize = 500;
 
 type Output = Zeroizing<Vec<u8>>;
 
-/// `command:/PROGRAM`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommandSetting {
-    pub(crate) text: String,
-    program: PathBuf,
-}
-
-impl FromStr for CommandSetting {
-    type Err = String;
-
-    /// Parses what follows `command:`.
-    fn from_str(text: &str) -> Result<Self, String> {
-        Ok(Self { text: format!("command:{text}"), program: absolute_path(text)? })
-    }
-}
-
 impl KeyWrapper for CommandSetting {
     fn wrap(&self, key: &SecretBytes) -> Result<Vec<u8>, String> {
         let text = Zeroizing::new(STANDARD.encode(key.as_bytes()));
-        let wrapped = self.run("wrap", text.as_bytes())?;
+        let wrapped = run(&self.program, "wrap", text.as_bytes())?;
         let contains =
             |part: &[u8]| wrapped.windows(part.len()).any(|it| it.eq_ignore_ascii_case(part));
         // A part is enough, and fits one line of an encoder's output.
@@ -71,50 +55,49 @@ impl KeyWrapper for CommandSetting {
     }
 
     fn unwrap(&self, wrapped: &[u8]) -> Result<SecretBytes, String> {
-        STANDARD.decode(self.run("unwrap", wrapped)?.trim_ascii()).map(SecretBytes::new).map_err(
-            |_| {
+        STANDARD
+            .decode(run(&self.program, "unwrap", wrapped)?.trim_ascii())
+            .map(SecretBytes::new)
+            .map_err(|_| {
                 format!(
                     "`{} unwrap` must print the text that `wrap` got, and nothing else",
                     self.program.display()
                 )
-            },
-        )
+            })
     }
 }
 
-impl CommandSetting {
-    fn run(&self, action: &str, input: &[u8]) -> Result<Output, String> {
-        let name = format!("`{} {action}`", self.program.display());
-        let mut child = Command::new(&self.program)
-            .arg(action)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .process_group(0)
-            .spawn()
-            .map_err(failed(format_args!("cannot run {name}")))?;
-        let (stdin, input) = (child.stdin.take(), Zeroizing::new(input.to_vec()));
-        // Its exit status says why it has not read the input.
-        thread::spawn(move || stdin.map(|mut stdin| stdin.write_all(&input)));
-        let (stdout, stderr) =
-            (read_in_thread(child.stdout.take()), read_in_thread(child.stderr.take()));
-        let has_exited = wait_for_exit(Pid::from_child(&child));
-        // What it has started may have the key too. Until it is reaped, the group's id is not another's.
-        let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
-        let status = child.wait().map_err(failed(&name))?;
-        if !has_exited {
-            return Err(format!("{name} did not finish within {} s", TIMEOUT.as_secs()));
-        }
-        if !status.success() {
-            let message = redact(&stderr.recv_timeout(OUTPUT_TIMEOUT).unwrap_or_default());
-            return Err(format!("{name} failed ({status}): {message}")
-                .trim_end_matches(": ")
-                .to_owned());
-        }
-        stdout
-            .recv_timeout(OUTPUT_TIMEOUT)
-            .map_err(|_| format!("{name} left a process that holds its standard output"))
+fn run(program: &Path, action: &str, input: &[u8]) -> Result<Output, String> {
+    let name = format!("`{} {action}`", program.display());
+    let mut child = Command::new(program)
+        .arg(action)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .process_group(0)
+        .spawn()
+        .map_err(failed(format_args!("cannot run {name}")))?;
+    let (stdin, input) = (child.stdin.take(), Zeroizing::new(input.to_vec()));
+    // Its exit status says why it has not read the input.
+    thread::spawn(move || stdin.map(|mut stdin| stdin.write_all(&input)));
+    let (stdout, stderr) =
+        (read_in_thread(child.stdout.take()), read_in_thread(child.stderr.take()));
+    let has_exited = wait_for_exit(Pid::from_child(&child));
+    // What it has started may have the key too. Until it is reaped, the group's id is not another's.
+    let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
+    let status = child.wait().map_err(failed(&name))?;
+    if !has_exited {
+        return Err(format!("{name} did not finish within {} s", TIMEOUT.as_secs()));
     }
+    if !status.success() {
+        let message = redact(&stderr.recv_timeout(OUTPUT_TIMEOUT).unwrap_or_default());
+        return Err(format!("{name} failed ({status}): {message}")
+            .trim_end_matches(": ")
+            .to_owned());
+    }
+    stdout
+        .recv_timeout(OUTPUT_TIMEOUT)
+        .map_err(|_| format!("{name} left a process that holds its standard output"))
 }
 
 /// Whether the process exits in time. It is not reaped.

@@ -6,11 +6,12 @@ use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 
 use strongroom_crypto::{SecretBytes, memory};
+use strongroom_description::SealSetting;
 use strongroom_files::escape;
 use strongroom_hsm::{SealSpec, catch_panic, record_panics};
 use strongroom_seal::ExternalSeal;
 
-use super::{SealSetting, failed, token};
+use super::{failed, kms, token};
 
 /// Something that encrypts a seal's key. Errors are messages for the operator.
 pub(crate) trait KeyWrapper {
@@ -87,8 +88,8 @@ fn unseal(seal: &SealSetting, cluster_id: &str, wrapped: Vec<u8>) -> Result<Seal
     let result = match seal {
         SealSetting::Token(uri) => return token::unseal(uri, cluster_id, wrapped.try_into().ok()),
         SealSetting::Tpm(tpm) => unwrap_or_generate(&**tpm, wrapped),
-        SealSetting::Kms(kms) => {
-            kms.connect(cluster_id).and_then(|it| unwrap_or_generate(&it, wrapped))
+        SealSetting::Kms(setting) => {
+            kms::connect(setting, cluster_id).and_then(|it| unwrap_or_generate(&it, wrapped))
         }
         SealSetting::Command(command) => unwrap_or_generate(&**command, wrapped),
         SealSetting::File | SealSetting::Passphrase => Err("this seal needs no helper".to_owned()),

@@ -13,9 +13,10 @@ use strongroom_client::{Client, Config};
 use strongroom_crypto::{Hash, Key, Params, SecretBytes, mechanism};
 use strongroom_hsm::secret_on_disk;
 use strongroom_seal::{ExternalSeal, TokenWrappedKey};
+use strongroom_token::{KeyUri, find_token, search_template};
 
+use super::failed;
 use super::helper::{SealKey, UnsealError, generate_key};
-use super::{KeyUri, failed};
 
 /// OAEP's hashes, best first: SoftHSM2 has only SHA-1. A wrapped key's first byte is the index.
 const HASHES: [(Hash, MechanismType, PkcsMgfType); 2] = [
@@ -63,7 +64,7 @@ pub(crate) fn unseal(
 }
 
 fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, UnsealError> {
-    let (slot, token) = uri.find_token(module)?;
+    let (slot, token) = find_token(uri, module)?;
     if token.manufacturer_id() == "Strongroom" && is_configured(cluster_id) {
         return Err("the module is configured for the cluster that you are sealing, which could then never start again. Name another with x-env=STRONGROOM_CONFIG=FILE".into());
     }
@@ -105,7 +106,7 @@ struct TokenKey {
 
 impl TokenKey {
     fn find(session: Session, uri: &KeyUri) -> Result<Self, String> {
-        let mut template = uri.template(ObjectClass::PRIVATE_KEY);
+        let mut template = search_template(uri, ObjectClass::PRIVATE_KEY);
         template.push(Attribute::KeyType(KeyType::RSA));
         let found = session.find_objects(&template).map_err(failed("C_FindObjects"))?;
         let [handle] = found[..] else {

@@ -11,17 +11,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use strongroom_aws::storage::{Storage, StorageLocation};
+use strongroom_description::{SealSetting, ServerInfo};
 use strongroom_protocols::appliance::layout;
 use strongroom_protocols::appliance::messages::qualifying_data;
 use strongroom_protocols::appliance::settings::ApplianceSettings;
 use strongroom_protocols::server::{
-    ServerClaim, ServerGreeting, ServerInfo, ServerReply, ServerRequest, read_line, write_line,
+    ServerClaim, ServerGreeting, ServerReply, ServerRequest, read_line, write_line,
 };
 use strongroom_provisioner::certificates::parse_certificate;
 use strongroom_provisioner::directory::{read_json, write_json};
 use strongroom_provisioner::{Error, Result, bail, usage};
 use strongroom_seal::write_atomically;
-use strongroom_seal_providers::SealSetting;
 use strongroom_seal_providers::tpm::ApplianceTpm;
 
 use crate::claim::{ClaimRecord, identity};

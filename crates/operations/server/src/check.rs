@@ -4,13 +4,14 @@ use std::net::UdpSocket;
 
 use serde_json::json;
 use strongroom_aws::storage::StorageLocation;
+use strongroom_description::SealSetting;
 use strongroom_hsm::{DiskProtection, PassphraseSource, SealConfig};
 use strongroom_kit::protect_memory;
 use strongroom_protocols::server::ServerClaim;
 use strongroom_provisioner::directory::HostDir;
 use strongroom_provisioner::driver::supervisor::{check_seal, open_seal_once};
 use strongroom_provisioner::{Error, Progress, Result, usage};
-use strongroom_seal_providers::SealSetting;
+use strongroom_seal_providers::SealSettingExt;
 
 use crate::claim::ClaimRecord;
 use crate::destination_probe::DestinationProbe;

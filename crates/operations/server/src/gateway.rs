@@ -13,10 +13,10 @@ use std::process::Child;
 
 use serde::{Deserialize, Serialize};
 use strongroom_client::config::{ConfigDocument, ServerAddress};
-use strongroom_description::GatewayKind;
+use strongroom_description::{GatewayInfo, GatewayKind};
 use strongroom_hsm::LogDestination;
 use strongroom_pki::{Certificate, ClusterClaims};
-use strongroom_protocols::server::{GatewayCredentials, GatewayInfo, PORT_GATEWAY, PORT_KMIP};
+use strongroom_protocols::server::{GatewayCredentials, PORT_GATEWAY, PORT_KMIP};
 use strongroom_provisioner::directory::{create_private_dir, read_json, write_json};
 use strongroom_provisioner::driver::{GatewayDirectory, GatewayListeners, GatewayLogin};
 use strongroom_provisioner::{Error, Result};

@@ -3,9 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use strongroom_description::GatewayKind;
-use strongroom_protocols::message_kinds::{
-    RENEW_CURE, gateway_failure_prefix, refused_gateway_login,
-};
+use strongroom_protocols::message_kinds::{RENEW_CURE, refused_gateway_login};
 use strongroom_protocols::server::{PORT_GATEWAY_METRICS, PORT_KMIP_METRICS};
 use strongroom_provisioner::service_health::http_get;
 
@@ -36,5 +34,5 @@ pub(crate) fn ping(settings: &ServerSettings, kind: GatewayKind) -> Result<(), S
         },
         Err(e) => format!("answer on {address} ({e}): {RENEW_CURE}, which restarts it"),
     };
-    Err(gateway_failure_prefix(kind) + &problem)
+    Err(kind.failure_prefix() + &problem)
 }

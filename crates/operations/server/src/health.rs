@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strongroom_description::GatewayKind;
-use strongroom_protocols::message_kinds::{
-    HSM_START_FAILURE, gateway_failure_prefix, with_gateway_cure,
-};
+use strongroom_protocols::message_kinds::{HSM_START_FAILURE, with_gateway_cure};
 use strongroom_provisioner::Result;
 use strongroom_wire::admin::{HsmState, LoadReply, StatusReply};
 use strongroom_wire::health::ProblemKind;
@@ -139,7 +137,7 @@ impl ServerHealth {
             (None, Some(failure)) => Some(failure.clone()),
             (None, None) => Some(format!(
                 "{}answer yet: it starts as soon as its HSM serves",
-                gateway_failure_prefix(kind)
+                kind.failure_prefix()
             )),
         }
     }

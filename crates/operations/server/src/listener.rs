@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use rustls::{ServerConnection, StreamOwned};
+use strongroom_description::ServerInfo;
 use strongroom_kit::callers::{Caller, CallerRole};
 use strongroom_pki::{Certificate, calendar};
 use strongroom_protocols::deadline_stream::DeadlineStream;
 use strongroom_protocols::server::{
-    ClaimToken, ProverSide, ServerGreeting, ServerInfo, ServerReply, ServerRequest, TokenProof,
+    ClaimToken, ProverSide, ServerGreeting, ServerReply, ServerRequest, TokenProof,
     channel_binding, read_line, write_line, write_refusal,
 };
 use strongroom_provisioner::{Error, Result, bail};

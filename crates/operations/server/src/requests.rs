@@ -5,9 +5,10 @@ use std::sync::{MutexGuard, TryLockError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use strongroom_description::ServerInfo;
 use strongroom_kit::callers::CallerRole;
 use strongroom_pki::calendar;
-use strongroom_protocols::server::{ServerInfo, ServerReply, ServerRequest};
+use strongroom_protocols::server::{ServerReply, ServerRequest};
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::driver::Driver as _;
 use strongroom_provisioner::{Error, Result, bail};

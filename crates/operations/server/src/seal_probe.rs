@@ -12,12 +12,13 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use rustix::process::{Pid, Signal, kill_process_group};
+use strongroom_description::SealSetting;
 use strongroom_files::escape::shell_quote;
 use strongroom_hsm::EXIT_SECRET_REFUSED;
 use strongroom_protocols::appliance::layout::DISK_CHANGED_FILE;
 use strongroom_protocols::message_kinds::lacks_seal_check;
 use strongroom_provisioner::{Error, Result, usage};
-use strongroom_seal_providers::SealSetting;
+use strongroom_seal_providers::SealSettingExt;
 use strongroom_wire::PORT_SUPERVISOR;
 use strongroom_wire::refusal::RefusalKind;
 

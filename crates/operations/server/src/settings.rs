@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use strongroom_aws::storage::StorageLocation;
-use strongroom_description::HsmDescription;
+use strongroom_description::{HsmDescription, SealSetting};
 use strongroom_protocols::server::{PORT_MONITORING, ServerClaim};
 use strongroom_provisioner::directory::HostDir;
-use strongroom_seal_providers::SealSetting;
 
 use crate::Appliance;
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use clap::Args;
 use strongroom_console::OriginUrl;
 use strongroom_control::{Config, ControlPlane, ProcessProvisioner};
+use strongroom_description::SealSetting;
 use strongroom_diagnosis::inspector::RegionInspector;
 use strongroom_hsm::ParentLink;
 use strongroom_provisioner::directory::{copies, create_private_dir, relocation, volume};
@@ -14,7 +15,6 @@ use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::{Error, Result};
 use strongroom_region::api::RegionApi;
 use strongroom_region::signals::catch_stop_signals;
-use strongroom_seal_providers::SealSetting;
 
 use super::print;
 use crate::commands::arguments::RegionOptions;

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_control::RegionAccess;
+use strongroom_description::SealSetting;
 use strongroom_host_agent::server::AgentSettings;
 use strongroom_host_agent::{enrolment, server, token};
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::{HostDir, Region};
 use strongroom_region::api::RegionApi;
-use strongroom_seal_providers::SealSetting;
 
 use super::{json_output, print_result, progress};
 use crate::commands::arguments::RegionOptions;

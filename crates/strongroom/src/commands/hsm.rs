@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use strongroom_description::SealSetting;
 use strongroom_hsm::{
     Config, Endpoint, FirstJoinPolicy, PassphraseSource, RollbackMarker, SealConfig,
     TokenDirectoryOptions,
@@ -14,7 +15,7 @@ use strongroom_provisioner::directory::markers;
 use strongroom_provisioner::driver::API_CLUSTER_ID_VARIABLE;
 use strongroom_provisioner::operations::temporary_cluster;
 use strongroom_provisioner::{Result, bail, usage};
-use strongroom_seal_providers::SealSetting;
+use strongroom_seal_providers::SealSettingExt;
 use strongroom_vault::Personality;
 
 use crate::commands::arguments::ModeArgument;

@@ -48,11 +48,11 @@ use std::process::ExitCode;
 
 use clap::{FromArgMatches as _, Parser, Subcommand};
 use serde_json::json;
+use strongroom_description::SealSetting;
 use strongroom_provisioner::directory::{Region, clusters, copies};
 use strongroom_provisioner::operations::{accept_loss, confirm_clock, remove, temporary_cluster};
 use strongroom_provisioner::{Error, Progress, Result};
 use strongroom_region::{down, first_use, upgrade};
-use strongroom_seal_providers::SealSetting;
 
 use crate::commands::arguments::{ClusterOptions, PlanOptions, RegionOptions, Target};
 

@@ -4,10 +4,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
+use strongroom_description::SealSetting;
 use strongroom_hsm::{PassphraseSource, SealConfig};
 use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::{Result, usage};
-use strongroom_seal_providers::SealSetting;
+use strongroom_seal_providers::SealSettingExt;
 
 use super::{json_output, print_result};
 

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use strongroom_description::ServerLocation;
+use strongroom_description::{SealSetting, ServerLocation};
 use strongroom_provisioner::{Error, Result};
 use strongroom_region::signals::{catch_stop_signals, exit_without_destructors};
-use strongroom_seal_providers::SealSetting;
 use strongroom_server::setup::SERVICE_DIR;
 use strongroom_server::{ServerSettings, StorageLocation, VolumeState};
 use strongroom_wire::PORT_SUPERVISOR;

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use strongroom_description::SealSetting;
 use strongroom_provisioner::{Result, bail, usage};
-use strongroom_seal_providers::SealSetting;
 use strongroom_server::ServerSettings;
 use strongroom_server::setup::{self, SERVICE_DIR, SetupFrontend, SetupRequest};
 

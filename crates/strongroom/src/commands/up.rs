@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
+use strongroom_description::SealSetting;
 use strongroom_files::escape::shell_quote;
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::volume;
@@ -15,7 +16,6 @@ use strongroom_region::layout::HsmLayout;
 use strongroom_region::libraries::EmbeddedLibraries;
 use strongroom_region::up::UpSettings;
 use strongroom_region::{control, gateway};
-use strongroom_seal_providers::SealSetting;
 
 use super::{json_output, print, progress};
 use crate::commands::arguments::{ClusterOptions, ModeArgument, RegionOptions};

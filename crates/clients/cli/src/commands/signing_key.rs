@@ -13,7 +13,7 @@ use cryptoki_sys::{CKM_ECDSA, CKM_EDDSA, CKM_RSA_PKCS, CKM_RSA_PKCS_PSS};
 use der::Decode;
 use der::asn1::OctetStringRef;
 use strongroom_crypto::{Curve, Hash, Key, KeyKind, Params, Scheme, mechanism};
-use strongroom_token::KeyUri;
+use strongroom_token::{KeyUri, find_token, search_template};
 use strongroom_vault::{quorum, requests};
 
 use super::PasswordPrompt;
@@ -146,7 +146,8 @@ impl TokenKey {
             )) => {}
             Err(error) => return Err(token_error("cannot start its module")(error)),
         }
-        let (slot, token) = uri.find_token(&module).map_err(|why| usage!("--sign-with: {why}"))?;
+        let (slot, token) =
+            find_token(&uri, &module).map_err(|why| usage!("--sign-with: {why}"))?;
         let pin = if !uri.pin_file.as_os_str().is_empty() {
             let text = super::files::read(&uri.pin_file, strongroom_files::text::decode)?;
             Some(AuthPin::from(
@@ -165,7 +166,7 @@ impl TokenKey {
         let session = module.open_ro_session(slot).map_err(token_error("cannot open a session"))?;
         session.login(UserType::User, pin.as_ref()).map_err(token_error("refuses the PIN"))?;
         let found = session
-            .find_objects(&uri.template(ObjectClass::PRIVATE_KEY))
+            .find_objects(&search_template(&uri, ObjectClass::PRIVATE_KEY))
             .map_err(token_error("cannot search"))?;
         let [handle] = found[..] else {
             bail!(

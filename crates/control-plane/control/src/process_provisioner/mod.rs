@@ -26,7 +26,7 @@ use strongroom_wire::message::ClusterPhase;
 
 use self::host_watch::{HostWatch, place_on};
 use crate::provisioner::ClusterProblems;
-use strongroom_description::{ClusterDescription, HsmDescription, PendingRemoval};
+use strongroom_description::{ClusterDescription, HsmDescription, PendingRemoval, SealSetting};
 use strongroom_kit::csr::ClusterRequest;
 use strongroom_provisioner::admin::{AdminClient, impairment};
 use strongroom_provisioner::directory::{
@@ -38,7 +38,6 @@ use strongroom_provisioner::driver::{
 };
 use strongroom_provisioner::reconcile::Reconciler;
 use strongroom_provisioner::{Error, Progress, Result, certificates, driver};
-use strongroom_seal_providers::SealSetting;
 
 /// Ten times the longest silence of a running member.
 const RECENT_CONTACT_MS: u64 = 10_000;

@@ -2,13 +2,13 @@
 
 use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
 use strongroom_client::{Call as _, Client};
-use strongroom_description::GatewayKind;
+use strongroom_description::{GatewayInfo, GatewayKind};
 use strongroom_files::pem;
 use strongroom_kit::RecoveryKit;
 use strongroom_pki::Certificate;
 use strongroom_planner::gateways::{known_generation, password_generation};
 use strongroom_planner::{GatewayStep, Observation, StepEffect};
-use strongroom_protocols::server::{GatewayCredentials, GatewayInfo, ServerRequest};
+use strongroom_protocols::server::{GatewayCredentials, ServerRequest};
 use strongroom_provisioner::directory::Login;
 use strongroom_provisioner::driver::{Driver as _, ServerClient};
 use strongroom_provisioner::reconcile::members::connect_to_leader;

@@ -1,10 +1,9 @@
-//! What an appliance gets from its owner: its settings, and an identity in its certificate.
+//! What an appliance gets from its owner in place of a server's options.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use strongroom_files::{from_hex, hex, pem};
-use strongroom_pki::Certificate;
+use strongroom_files::{hex, pem};
 use strongroom_seal_providers::tpm::sha256;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
@@ -13,31 +12,6 @@ pub const CA_CERTIFICATES_MAX: usize = 200;
 const TIME_SERVERS_MAX: usize = 8;
 /// That of a DNS name.
 const NAME_BYTES_MAX: usize = 253;
-const IDENTITY_URI: &str = "urn:strongroom:appliance:";
-
-/// What the owner has verified before certifying a server's key. Both are SHA-256 in lower-case hexadecimal digits.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ApplianceIdentity {
-    /// The id of the image that it runs.
-    pub image: String,
-    /// The hash of its TPM's endorsement key.
-    pub machine: String,
-}
-
-impl ApplianceIdentity {
-    /// The one in a server's certificate. It counts only if customerCA has signed that.
-    pub fn of(certificate: &Certificate) -> Option<Self> {
-        let claim = certificate.uris.iter().find_map(|uri| uri.strip_prefix(IDENTITY_URI))?;
-        let (image, machine) = claim.split_once(':')?;
-        let digest = |digits| from_hex::<[u8; 32]>(digits).map(|it| hex(&it));
-        Some(Self { image: digest(image)?, machine: digest(machine)? })
-    }
-
-    /// Its form in subjectAltName.
-    pub fn to_uri(&self) -> String {
-        format!("{IDENTITY_URI}{}:{}", self.image, self.machine)
-    }
-}
 
 /// An appliance's counterpart of a server's options. It names no path, variable or seal. Empty text means the default.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,9 +5,9 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
+use strongroom_description::{ClusterDescription, HsmDescription, ServerInfo, ServerLocation};
 use strongroom_monitoring::HostReport;
-use strongroom_protocols::server::{ServerInfo, ServerReply, ServerRequest};
+use strongroom_protocols::server::{ServerReply, ServerRequest};
 
 use super::{Driver, ServerConnection, ServerIdentity, StartOutcome, Supervisor, mirror};
 use crate::admin::AdminClient;

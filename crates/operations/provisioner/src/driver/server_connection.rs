@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use strongroom_description::ServerLocation;
+use strongroom_description::{ServerInfo, ServerLocation};
 use strongroom_files::escape;
 use strongroom_kit::RecoveryKit;
 use strongroom_kit::callers::CallerRole;
 use strongroom_kit::certificates::claimed_hsm_id;
 use strongroom_pki::Certificate;
 use strongroom_protocols::server::{
-    ClaimToken, ProverSide, ServerGreeting, ServerInfo, ServerReply, ServerRequest, StoredBackup,
-    TokenProof, channel_binding, read_line, read_refusal_kind, write_line,
+    ClaimToken, ProverSide, ServerGreeting, ServerReply, ServerRequest, StoredBackup, TokenProof,
+    channel_binding, read_line, read_refusal_kind, write_line,
 };
 use strongroom_wire::PORT_SUPERVISOR;
 use strongroom_wire::refusal::RefusalKind;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_description::{ClusterDescription, HsmDescription, SealSetting};
 use strongroom_files::escape::shell_quote;
 use strongroom_hsm::{
     DiskProtection, DiskReserve, LogDestination, PassphraseSource, SealConfig, child_environment,
@@ -14,7 +14,7 @@ use strongroom_hsm::{
 };
 use strongroom_monitoring::HostReport;
 use strongroom_seal::write_atomically;
-use strongroom_seal_providers::SealSetting;
+use strongroom_seal_providers::SealSettingExt;
 
 use super::process::{has_process_lock, is_locked};
 use super::{Driver, Process, StartOutcome};

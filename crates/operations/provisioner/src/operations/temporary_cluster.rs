@@ -14,9 +14,8 @@ use std::time::{Duration, Instant};
 
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Signal, set_parent_process_death_signal};
-use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_description::{ClusterDescription, HsmDescription, SealSetting};
 use strongroom_hsm::{LogDestination, child_environment, installed_program, new_hsm_id};
-use strongroom_seal_providers::SealSetting;
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::backup::BackupContents;
 use zeroize::Zeroizing;

@@ -7,13 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use strongroom_description::{ClusterDescription, HsmDescription, PendingRemoval};
-use strongroom_hsm::{RemovalObstacle, check_remaining};
 use strongroom_planner::is_member;
 use strongroom_planner::removal::{
     NO_RECEIPT, REMOVAL_TIMEOUT, obstacle_timeout, remaining_members,
 };
 use strongroom_protocols::server::ServerRequest;
 use strongroom_vault::level::AGREES_ON_DEPARTURES;
+use strongroom_vault::{RemovalObstacle, check_remaining};
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 
 use super::members::{LEADER_TIMEOUT, POLL_INTERVAL, connect_to_leader};

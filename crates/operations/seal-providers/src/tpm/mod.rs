@@ -17,10 +17,10 @@ mod measurements;
 mod objects;
 mod session;
 
-use std::path::{Path, PathBuf};
-use std::str::FromStr;
+use std::path::Path;
 
 use strongroom_crypto::SecretBytes;
+use strongroom_description::seal::tpm::{ADDITIONS_PCR, TpmSetting, pcr_list, pcr_numbers};
 use tpm2_protocol::basic::TpmHandle;
 use tpm2_protocol::data::{Tpm2bDigest, TpmRcBase, TpmSe, TpmaSession, TpmsSensitiveCreate};
 use tpm2_protocol::frame::{
@@ -36,55 +36,8 @@ pub use self::measurements::{PcrDigest, PcrValues, cap_event, sha256};
 use self::objects::{SealedObject, StorageKey, pcr_selection};
 use self::session::SaltedSession;
 use super::helper::KeyWrapper;
-use super::{absolute_path, parameters};
 
-/// The first TPM 2.0, through the kernel's resource manager.
-pub const DEFAULT_DEVICE: &str = "/dev/tpmrm0";
-const PCR_COUNT: u32 = 24;
-/// systemd's stub measures additions to the kernel's command line here. So zero is a measurement: there were none.
-const ADDITIONS_PCR: u32 = 12;
 const ATTEMPTS_MAX: usize = 20;
-
-/// `tpm`, or `tpm:pcrs=7+11+12,device=/dev/tpmrm1`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TpmSetting {
-    pub(super) text: String,
-    /// The TPM's character device.
-    pub device: PathBuf,
-    /// A bit for each PCR that a new seal is bound to.
-    pub pcrs: u32,
-}
-
-impl FromStr for TpmSetting {
-    type Err = String;
-
-    /// Parses what follows `tpm:`.
-    fn from_str(text: &str) -> Result<Self, String> {
-        const FORM: &str = "write PCRs from 0 to 23 as in tpm:pcrs=7+11+12";
-        let [list, device] =
-            parameters(text, ["pcrs", "device"]).map_err(|e| format!("{e}; {FORM}"))?;
-        let mut pcrs = 0;
-        for number in list.iter().flat_map(|it| it.split('+')) {
-            pcrs |= 1 << number.parse::<u32>().ok().filter(|it| *it < PCR_COUNT).ok_or(FORM)?;
-        }
-        let parts = [
-            list.map(|_| format!("pcrs={}", pcr_list(pcrs))),
-            device.filter(|it| *it != DEFAULT_DEVICE).map(|it| format!("device={it}")),
-        ];
-        let parts: Vec<_> = parts.into_iter().flatten().collect();
-        let text =
-            if parts.is_empty() { "tpm".to_owned() } else { format!("tpm:{}", parts.join(",")) };
-        Ok(Self { text, device: absolute_path(device.unwrap_or(DEFAULT_DEVICE))?, pcrs })
-    }
-}
-
-impl TpmSetting {
-    /// Whether it is bound to PCRs, but to none that shows a changed command line of the kernel.
-    pub fn ignores_command_line(&self) -> bool {
-        // GRUB measures it into PCR 8, and Linux into PCR 9.
-        self.pcrs != 0 && self.pcrs & (1 << 8 | 1 << 9 | 1 << ADDITIONS_PCR) == 0
-    }
-}
 
 impl KeyWrapper for TpmSetting {
     fn wrap(&self, key: &SecretBytes) -> Result<Vec<u8>, String> {
@@ -231,14 +184,6 @@ fn read_pcr(tpm: &mut TpmDevice, number: u32) -> Result<PcrDigest, TpmFailure> {
 
 fn is_initial(value: &PcrDigest) -> bool {
     [[0; 32], [0xff; 32]].contains(value)
-}
-
-fn pcr_numbers(pcrs: u32) -> impl Iterator<Item = u32> {
-    (0..PCR_COUNT).filter(move |number| pcrs & (1 << number) != 0)
-}
-
-fn pcr_list(pcrs: u32) -> String {
-    pcr_numbers(pcrs).map(|it| it.to_string()).collect::<Vec<_>>().join("+")
 }
 
 /// Runs every parser of stored objects and of a TPM's responses. Returns whether one accepts `data`.

@@ -5,10 +5,11 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _,
 use std::path::Path;
 
 use strongroom_aws::storage::StorageLocation;
+use strongroom_description::SealSetting;
+use strongroom_description::seal::tpm;
 use strongroom_protocols::server::{ClaimToken, ProverSide};
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_seal::{SealKind, write_atomically};
-use strongroom_seal_providers::{SealSetting, tpm};
 
 use super::TOKEN_FILE;
 use super::systemd::output_of;

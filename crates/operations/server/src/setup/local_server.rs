@@ -19,6 +19,7 @@ use strongroom_provisioner::directory::HostDir;
 use strongroom_provisioner::driver::supervisor::try_seal_once;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_seal::{SealHeader, SealKind, write_atomically};
+use strongroom_seal_providers::SealSettingExt;
 use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::health::ProblemKind;

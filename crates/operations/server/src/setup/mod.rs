@@ -16,11 +16,13 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
+use strongroom_description::SealSetting;
+use strongroom_description::seal::tpm;
 use strongroom_files::escape::shell_quote;
 use strongroom_provisioner::directory::create_private_dir;
 use strongroom_provisioner::{Error, Progress, Result, bail, usage};
 use strongroom_seal::SealKind;
-use strongroom_seal_providers::{SealSetting, tpm};
+use strongroom_seal_providers::SealSettingExt;
 
 use self::access::ServiceUser;
 use self::local_server::LocalServer;

@@ -9,10 +9,10 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_cluster::{
-    MemberRole, MemberStatus, RemainingMember, RemovalObstacle, Transport as _, check_remaining,
+use strongroom_cluster::{MemberRole, MemberStatus, Transport as _};
+use strongroom_vault::{
+    Departure, NodeId, RemainingMember, RemovalObstacle, Replicator as _, check_remaining,
 };
-use strongroom_vault::{Departure, NodeId, Replicator as _};
 use strongroom_wire::peer::{
     LogPositionReply, LogPositionRequest, PeerOperation, PeerRequest, PeerResult,
 };

@@ -1,5 +1,7 @@
 //! Shows users' text in terminals, commands, logs and spreadsheets without letting it move the cursor, break a line or reorder one.
 
+#![forbid(unsafe_code)]
+
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
