@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 
+pub use crate::frame_message::FrameMessage;
 use crate::wipe::Wiped;
 
 /// Bytes of a frame's header.
@@ -50,7 +51,7 @@ pub fn payload_length(header: [u8; HEADER_BYTES], limit: usize) -> Result<usize,
 ///
 /// # Errors
 /// [`FrameError::TooLong`] if the message is over `limit`.
-pub fn encode<M: prost::Message>(
+pub fn encode<M: FrameMessage>(
     message: &M,
     buffer: &mut Vec<u8>,
     limit: usize,
@@ -65,18 +66,17 @@ pub(crate) fn header(bytes: usize, limit: usize) -> Result<[u8; HEADER_BYTES], F
     length.map(u32::to_be_bytes).ok_or(FrameError::TooLong { bytes, limit })
 }
 
-pub(crate) fn append<M: prost::Message>(
+pub(crate) fn append<M: FrameMessage>(
     message: &M,
     buffer: &mut Vec<u8>,
     limit: usize,
     reserve: impl FnOnce(&mut Vec<u8>, usize),
 ) -> Result<(), FrameError> {
-    let bytes = message.encoded_len();
+    let bytes = message.payload_len();
     let header = header(bytes, limit)?;
     reserve(buffer, HEADER_BYTES + bytes);
     buffer.extend_from_slice(&header);
-    // `encode` would compute the length again.
-    message.encode_raw(buffer);
+    message.encode_payload(buffer);
     Ok(())
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn append<M: prost::Message>(
 ///
 /// # Errors
 /// [`FrameError::TooLong`] or the stream's error.
-pub fn write<M: prost::Message>(
+pub fn write<M: FrameMessage>(
     stream: &mut impl Write,
     message: &M,
     limit: usize,
@@ -127,13 +127,11 @@ pub fn read_payload(
 ///
 /// # Errors
 /// As [`read_payload`], and [`FrameError::Malformed`].
-pub fn read<M: prost::Message + Default>(
-    stream: &mut impl Read,
-    limit: usize,
-) -> Result<M, FrameError> {
+pub fn read<M: FrameMessage>(stream: &mut impl Read, limit: usize) -> Result<M, FrameError> {
     let mut buffer = Wiped::default();
     read_payload(stream, &mut buffer, limit)?;
-    Ok(M::decode(buffer.as_slice())?)
+    let length = buffer.len();
+    Ok(M::decode_payload(&mut buffer, 0..length)?)
 }
 
 #[cfg(test)]

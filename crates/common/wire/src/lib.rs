@@ -27,6 +27,7 @@ pub mod admin;
 pub mod appliance;
 pub mod backup;
 pub mod frame;
+mod frame_message;
 pub mod greeting;
 pub mod health;
 pub mod joining;

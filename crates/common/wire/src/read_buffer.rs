@@ -5,11 +5,7 @@
 
 use std::io::{self, Read};
 
-use prost::Message;
-use prost::bytes::Bytes;
-
-use crate::frame::{self, BYTES_KEPT, FrameError, HEADER_BYTES};
-use crate::message::Request;
+use crate::frame::{self, BYTES_KEPT, FrameError, FrameMessage, HEADER_BYTES};
 use crate::wipe::{Wiped, wipe};
 
 /// The least room for one read.
@@ -83,25 +79,12 @@ impl ReadBuffer {
     ///
     /// # Errors
     /// As [`ReadBuffer::payload`]. After [`FrameError::Malformed`] you can go on with the next frame.
-    pub fn message<M: Message + Default>(&mut self, limit: usize) -> Result<Option<M>, FrameError> {
+    pub fn message<M: FrameMessage>(&mut self, limit: usize) -> Result<Option<M>, FrameError> {
         let Some(length) = self.payload(limit)?.map(<[u8]>::len) else { return Ok(None) };
         let from = self.start + HEADER_BYTES;
-        // From a slice, prost copies each byte field twice and does not wipe the first copy. From `Bytes` it copies
-        // once. Neither conversion moves the buffer.
-        let bytes = Bytes::from(std::mem::take(&mut *self.bytes));
-        let message = M::decode(bytes.slice(from..from + length));
-        *self.bytes = bytes.into();
+        let message = M::decode_payload(&mut self.bytes, from..from + length);
         self.consume(length);
         Ok(Some(message?))
-    }
-
-    /// [`ReadBuffer::message`] for a client's request. It is not generic, so the decoder is compiled with this crate,
-    /// as one unit.
-    ///
-    /// # Errors
-    /// The same.
-    pub fn request(&mut self, limit: usize) -> Result<Option<Request>, FrameError> {
-        self.message(limit)
     }
 
     /// Forgets the first frame, whose payload had `length` bytes.
@@ -168,7 +151,7 @@ mod tests {
     #[test]
     fn a_message_is_overwritten_where_it_arrived() {
         let sent = crate::message::Data { data: b"canary".to_vec() };
-        let frame = framed(&sent.encode_to_vec());
+        let frame = framed(&sent.to_payload());
         let mut buffer = ReadBuffer::default();
         buffer.extend(&[&frame[..], &[9]].concat());
         let place = buffer.bytes.as_ptr();

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
-use crate::frame::{self, BYTES_KEPT, FrameError, HEADER_BYTES};
+use crate::frame::{self, BYTES_KEPT, FrameError, FrameMessage, HEADER_BYTES};
 use crate::message::{Operation, Outcome, Reply, Request};
 use crate::wipe::{Wiped, reserve_wiping, wipe};
 
@@ -44,7 +44,7 @@ impl WriteBuffer {
     ///
     /// # Errors
     /// [`FrameError::TooLong`], and then nothing was added.
-    pub fn push<M: Message>(&mut self, message: &M, limit: usize) -> Result<(), FrameError> {
+    pub fn push<M: FrameMessage>(&mut self, message: &M, limit: usize) -> Result<(), FrameError> {
         frame::append(message, &mut self.bytes, limit, reserve_wiping)
     }
 
@@ -104,7 +104,7 @@ impl WriteBuffer {
     /// Adds one frame: `outer`, then `inner` as its last field, then `data` as the last field of that.
     fn push_parts(
         &mut self,
-        outer: &impl Message,
+        outer: &impl FrameMessage,
         inner: &impl Message,
         [inner_tag, data_tag]: DataPath,
         data: Arc<Wiped>,
@@ -113,12 +113,12 @@ impl WriteBuffer {
         let field_bytes =
             |tag, bytes: usize| key_len(tag) + encoded_len_varint(bytes as u64) + bytes;
         let inner_bytes = inner.encoded_len() + field_bytes(data_tag, data.len());
-        let payload_bytes = outer.encoded_len() + field_bytes(inner_tag, inner_bytes);
+        let payload_bytes = outer.payload_len() + field_bytes(inner_tag, inner_bytes);
         let header = frame::header(payload_bytes, limit)?;
         let buffer = &mut *self.bytes;
         reserve_wiping(buffer, HEADER_BYTES + payload_bytes - data.len());
         buffer.extend_from_slice(&header);
-        outer.encode_raw(buffer);
+        outer.encode_payload(buffer);
         begin_field(inner_tag, inner_bytes, buffer);
         inner.encode_raw(buffer);
         begin_field(data_tag, data.len(), buffer);
@@ -224,7 +224,7 @@ mod tests {
         })
     }
 
-    fn flushed<M: Message + Default>(outgoing: &mut WriteBuffer) -> Vec<M> {
+    fn flushed<M: FrameMessage>(outgoing: &mut WriteBuffer) -> Vec<M> {
         let announced = outgoing.bytes();
         let sent = outgoing.flush(|slices| Err(slices.iter().flat_map(|it| it.to_vec()).collect()));
         let sent: Vec<u8> = sent.unwrap_err();

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use prost::Message;
 use strongroom_store::{BootInfo, RootSecrets};
 use strongroom_vault::{ReplicationError, SharedState, State};
+use strongroom_wire::frame::FrameMessage as _;
 use strongroom_wire::limits::CLOCK_APART_MS_MAX;
 use strongroom_wire::peer::{PeerOperation, PeerReply, PeerRequest, PeerResult};
 use strongroom_wire::position::DiskPosition;
@@ -128,7 +128,7 @@ impl NodeShared {
             return Err(TransportError::Unreachable(reason.to_owned()));
         }
         let request = self.request(to, operation);
-        let timeout = timeout + self.request_allowance(to, request.encoded_len());
+        let timeout = timeout + self.request_allowance(to, request.payload_len());
         let sent = tokio::time::Instant::now();
         let call = self.transport.call(strongroom_vault::NodeId(to), peer, request, timeout);
         let reply =

@@ -7,6 +7,7 @@ use prost::Message;
 use strongroom_crypto::{Hash, Hasher};
 use strongroom_files::{escape, hex};
 use strongroom_pki::SignedContent;
+use strongroom_wire::frame::FrameMessage as _;
 use strongroom_wire::limits::REQUEST_CONTENT_BYTES_MAX;
 use strongroom_wire::message::{Request, RequestInput, RequestStatement};
 
@@ -31,8 +32,10 @@ impl ApprovalReview {
         bytes: &[u8],
         data: Option<&Path>,
     ) -> Result<(Self, RequestStatement)> {
-        let statement: RequestStatement = decode_exactly(bytes)?;
-        let Request { operation, access, .. } = decode_exactly(&statement.operation)?;
+        let statement =
+            decode_exactly(bytes, |it| RequestStatement::decode(it), Message::encode_to_vec)?;
+        let Request { operation, access, .. } =
+            decode_exactly(&statement.operation, Request::from_payload, Request::to_payload)?;
         let (input, input_facts) = match (&statement.input, data) {
             (Some(input), _) => describe_input(input, &statement.nonce, data)?,
             (None, Some(_)) => bail!("The request has no data to compare with --data"),
@@ -118,8 +121,12 @@ impl ApprovalReview {
 }
 
 /// A field that this version does not know would be signed unseen.
-fn decode_exactly<M: Message + Default>(bytes: &[u8]) -> Result<M> {
-    M::decode(bytes).ok().filter(|message| message.encode_to_vec() == bytes).ok_or_else(unknown)
+fn decode_exactly<M>(
+    bytes: &[u8],
+    decode: impl FnOnce(&[u8]) -> std::result::Result<M, prost::DecodeError>,
+    encode: impl FnOnce(&M) -> Vec<u8>,
+) -> Result<M> {
+    decode(bytes).ok().filter(|message| encode(message) == bytes).ok_or_else(unknown)
 }
 
 fn unknown() -> Error {

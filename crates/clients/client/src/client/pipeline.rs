@@ -12,7 +12,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use prost::Message as _;
 use rustix::{
     event::{Timespec, epoll},
     io::Errno,
@@ -21,6 +20,7 @@ use rustix::{
         timerfd_settime,
     },
 };
+use strongroom_wire::frame::FrameMessage as _;
 use strongroom_wire::message::{LoginRenewal, Operation, Outcome, Pace, Reply, Request, Retry};
 
 use super::{
@@ -143,7 +143,7 @@ impl Pipeline {
             operation: Some(operation),
             ..Request::default()
         };
-        let alone = request.encoded_len() > REQUEST_BYTES_MAX;
+        let alone = request.payload_len() > REQUEST_BYTES_MAX;
         self.queue.push_back(QueuedRequest {
             tag,
             request,

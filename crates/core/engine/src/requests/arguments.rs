@@ -1,8 +1,8 @@
 //! What a request binds of an operation, and which parts of it approvers don't get.
 
 use cryptoki_sys::{CKM_EDDSA, CKM_ML_DSA, CKM_SLH_DSA};
-use prost::Message;
 use strongroom_crypto::{Hash, Hasher, MechanismKind, mechanism};
+use strongroom_wire::frame::FrameMessage as _;
 use strongroom_wire::message::{
     DeriveKey, KeyAccess, Mechanism, Operation, Parameter, Request, Sign,
 };
@@ -59,15 +59,14 @@ struct OperationParts<'a> {
 impl BoundArguments {
     pub(super) fn of(operation: &Operation, access: Option<KeyAccess>) -> Result<Self, Error> {
         const UNKNOWN: Error = Error::Bug("the operation can't be requested");
-        let mut copy = Wiped::with_capacity(operation.encoded_len());
-        operation.encode(&mut *copy);
-        let mut shown = Request { access, ..Request::decode(&copy[..]).map_err(|_| UNKNOWN)? };
+        let copy = operation.to_request_payload();
+        let mut shown = Request { access, ..Request::from_payload(&copy).map_err(|_| UNKNOWN)? };
         let operation = shown.operation.as_mut().ok_or(UNKNOWN)?;
         remove_proofs(operation);
         let password = Wiped::from(
             parts(operation).ok_or(UNKNOWN)?.password.map(std::mem::take).unwrap_or_default(),
         );
-        let encoded = Wiped::from(shown.encode_to_vec());
+        let encoded = Wiped::from(shown.to_payload());
         let OperationParts { action, user, handles, mechanism, input, password: _ } =
             shown.operation.as_mut().and_then(parts).ok_or(UNKNOWN)?;
         if mechanism.as_ref().is_some_and(|it| matches!(it.parameter, Some(Parameter::Pbkdf2(_)))) {

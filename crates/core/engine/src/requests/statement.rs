@@ -9,6 +9,7 @@ use strongroom_pki::SignedContent;
 use strongroom_vault::guard::{AttackGuard, is_enforced};
 use strongroom_vault::requests::{QuorumScope, RequestTerms};
 use strongroom_vault::{AttributeFlags, Command, Handle, Object, Principal, State};
+use strongroom_wire::frame::FrameMessage as _;
 use strongroom_wire::limits::{REQUEST_CONTENT_BYTES_MAX, REQUEST_SECONDS_DEFAULT};
 use strongroom_wire::message::{
     NamedApprover, Operation, RequestInput, RequestKey, RequestQuorum, RequestStatement,
@@ -76,7 +77,7 @@ impl Connection {
             reason: intent.reason,
             action: arguments.action.to_owned(),
             user: arguments.user,
-            operation: arguments.shown.encode_to_vec(),
+            operation: arguments.shown.to_payload(),
             arguments_hash: arguments_hash.to_vec(),
             input: arguments.input.map(|(data, kind)| describe_input(&data, kind, &salt)),
             keys: described,

@@ -6,8 +6,7 @@ use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
 
-use prost::Message;
-use strongroom_wire::frame::{BYTES_KEPT, FrameError};
+use strongroom_wire::frame::{BYTES_KEPT, FrameError, FrameMessage};
 use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::message::Pace;
 use strongroom_wire::read_buffer::ReadBuffer;
@@ -23,8 +22,8 @@ pub(crate) const MALFORMED_REQUEST: &str =
 
 /// Answers the requests on a port.
 pub(crate) trait RequestHandler {
-    type Request: Message + Default;
-    type Reply: Message;
+    type Request: FrameMessage;
+    type Reply: FrameMessage;
 
     /// The payload's length that is allowed now, in bytes.
     fn frame_bytes_max(&self) -> usize;
@@ -34,11 +33,6 @@ pub(crate) trait RequestHandler {
 
     /// Called after each read. All requests that are handled until the next call were sent before this one.
     fn after_read(&mut self) {}
-
-    /// Takes the next request, if it is whole.
-    fn decode(&self, received: &mut ReadBuffer) -> Result<Option<Self::Request>, FrameError> {
-        received.message(self.frame_bytes_max())
-    }
 
     fn handle(&mut self, request: Self::Request) -> Self::Reply;
 
@@ -113,7 +107,7 @@ fn run<S: RequestHandler>(
     let mut outgoing = WriteBuffer::default();
     let mut spin = SpinBudget::default();
     loop {
-        let (reply, pace) = match service.decode(&mut received) {
+        let (reply, pace) = match received.message(service.frame_bytes_max()) {
             Ok(None) if link.receive(&mut received, deadline)? => {
                 service.after_read();
                 continue;

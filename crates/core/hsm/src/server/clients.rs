@@ -9,7 +9,6 @@ use strongroom_wire::limits::{
     FRAME_BYTES_BEFORE_ATTACH_MAX, FRAME_BYTES_MAX, IDLE_BEFORE_LOGIN_MS_MAX,
 };
 use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
-use strongroom_wire::read_buffer::ReadBuffer;
 use strongroom_wire::write_buffer::WriteBuffer;
 
 use crate::net::request_loop::{MALFORMED_REQUEST, RequestHandler};
@@ -52,10 +51,6 @@ impl RequestHandler for ClientService {
     fn idle_timeout(&self) -> Option<Duration> {
         // Strangers must not hold all places by doing nothing.
         (!self.connection.may_rest()).then_some(Duration::from_millis(IDLE_BEFORE_LOGIN_MS_MAX))
-    }
-
-    fn decode(&self, received: &mut ReadBuffer) -> Result<Option<Request>, FrameError> {
-        received.request(self.frame_bytes_max())
     }
 
     fn handle(&mut self, request: Request) -> Reply {

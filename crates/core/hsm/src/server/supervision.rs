@@ -2,12 +2,12 @@
 //!
 //! Any other provisioner is an operator, who must neither become admin nor see the uses of keys.
 
-use prost::Message as _;
 use strongroom_crypto::SecretBytes;
 use strongroom_vault::level::KEEPS_DELETED_KEYS;
 use strongroom_vault::lifecycle::LifecycleCommand;
 use strongroom_vault::limits::KEEP_DELETED_SECONDS_DEFAULT;
 use strongroom_vault::{Action, Command, Principal, Replicator as _};
+use strongroom_wire::frame::FrameMessage as _;
 use strongroom_wire::message::Request;
 use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::supervision::{
@@ -53,9 +53,9 @@ pub(super) fn own_audit_log(
     request: &OwnAuditLog,
 ) -> AdminResult<Vec<u8>> {
     check_supervised(hsm)?;
-    let request = Request::decode(request.request.as_slice())
+    let request = Request::from_payload(&request.request)
         .map_err(|_| AdminRefusal::invalid(MALFORMED_REQUEST))?;
-    Ok(service.engine.audit_for_supervisor(request).encode_to_vec())
+    Ok(service.engine.audit_for_supervisor(request).to_payload())
 }
 
 /// Decrypts the password of this machine's KMS gateway.

@@ -9,7 +9,6 @@ use strongroom_vault::Refusal;
 use strongroom_wire::frame::FrameError;
 use strongroom_wire::limits::{FRAME_BYTES_BEFORE_ATTACH_MAX, IDLE_BEFORE_LOGIN_MS_MAX};
 use strongroom_wire::message::{DescribedTokens, Operation, Outcome, Pace, Reply, Request};
-use strongroom_wire::read_buffer::ReadBuffer;
 use strongroom_wire::write_buffer::WriteBuffer;
 
 use super::tokens::{OpenToken, TokenRegistry};
@@ -86,10 +85,6 @@ impl RequestHandler for TokenService {
 
     fn after_read(&mut self) {
         self.is_refreshed = false;
-    }
-
-    fn decode(&self, received: &mut ReadBuffer) -> Result<Option<Request>, FrameError> {
-        received.request(self.frame_bytes_max())
     }
 
     fn handle(&mut self, request: Request) -> Reply {

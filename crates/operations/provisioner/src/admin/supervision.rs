@@ -3,6 +3,7 @@
 use prost::Message as _;
 use strongroom_crypto::sealing::seal_to;
 use strongroom_wire::admin::{AdminOperation, DeviceStatement};
+use strongroom_wire::frame::FrameMessage as _;
 use strongroom_wire::message::{Operation, Outcome, Reply, Request};
 use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::supervision::{
@@ -47,10 +48,10 @@ impl AdminClient {
 
     /// Runs an operation on the HSM's own audit log.
     pub fn own_audit_log(&mut self, operation: Operation) -> Result<Option<Outcome>> {
-        let request = Request { operation: Some(operation), ..Request::default() }.encode_to_vec();
+        let request = Request { operation: Some(operation), ..Request::default() }.to_payload();
         let reply = self.call(AdminOperation::OwnAuditLog(OwnAuditLog { request }))?.audit;
         let reply = reply
-            .and_then(|reply| Reply::decode(reply.as_slice()).ok())
+            .and_then(|reply| Reply::from_payload(&reply).ok())
             .ok_or_else(|| self.incomplete_reply())?;
         if reply.status == 0 {
             Ok(reply.outcome)

@@ -2,8 +2,7 @@
 
 use std::io;
 
-use prost::Message;
-use strongroom_wire::frame::{self, FrameError};
+use strongroom_wire::frame::{self, FrameError, FrameMessage};
 use strongroom_wire::read_buffer::ReadBuffer;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -51,7 +50,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 ///
 /// # Errors
 /// [`FrameError::TooLong`], and then nothing was sent; or an I/O error.
-pub(super) async fn send<M: Message>(
+pub(super) async fn send<M: FrameMessage>(
     stream: &mut (impl AsyncWrite + Unpin),
     message: &M,
     limit: usize,
