@@ -14,10 +14,8 @@ use crate::tidy;
 #[derive(Default)]
 pub(crate) struct Wanted {
     words: Vec<String>,
-    /// Cargo's arguments that select packages.
-    selection: Vec<String>,
-    /// Cargo's arguments that select test programs.
-    targets: BTreeSet<Vec<String>>,
+    /// The test programs: each one's package, and cargo's arguments that select it there.
+    programs: BTreeSet<(String, Vec<String>)>,
     /// Whether the built product is needed.
     pub(crate) product: bool,
     /// Whether the product's packages are needed.
@@ -33,23 +31,7 @@ impl Wanted {
     /// If no test has such a name.
     pub(crate) fn new(words: &[&str]) -> crate::run::Result<Self> {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-        if words.is_empty() {
-            // Without the examples, which clippy checks.
-            let targets =
-                ["--lib", "--bins", "--test=*"].map(|target| vec![target.to_owned()]).into();
-            let selection = vec!["--workspace".to_owned()];
-            return Ok(Self {
-                words,
-                selection,
-                targets,
-                product: true,
-                packages: true,
-                all_platforms: true,
-                windows: true,
-            });
-        }
         let mut this = Self { words, ..Self::default() };
-        let mut packages = BTreeSet::new();
         for file in tidy::tracked()? {
             let Some(place) = TestTarget::of(&file) else { continue };
             let text = fs::read_to_string(root().join(&file)).unwrap_or_default();
@@ -64,17 +46,11 @@ impl Wanted {
                 ["packages::", "virtual_machines::"].iter().any(|it| place.module.starts_with(it));
             this.all_platforms |= place.module.starts_with("architectures::");
             this.windows |= place.module.starts_with("key_storage::");
-            packages.insert(place.cargo_package());
-            this.targets.insert(place.target);
+            this.programs.insert((cargo_package(&place.package), place.target));
         }
-        if packages.is_empty() {
+        if this.programs.is_empty() {
             return Err(format!("no test has a name with {} in it", this.words.join(" or ")));
         }
-        // With the product's package beside them, dependencies get the same features as in every other build,
-        // and are not compiled again.
-        packages.insert("strongroom".to_owned());
-        this.selection =
-            packages.into_iter().flat_map(|package| ["-p".to_owned(), package]).collect();
         Ok(this)
     }
 
@@ -83,25 +59,19 @@ impl Wanted {
         Self { product: true, ..Self::default() }
     }
 
-    /// Cargo's arguments to build all wanted tests, if there are any.
-    pub(crate) fn all_tests(&self) -> Option<Vec<&String>> {
-        self.arguments(|_| true)
-    }
-
-    /// Cargo's arguments to build the unit tests, if any are wanted.
-    pub(crate) fn unit_tests(&self) -> Option<Vec<&String>> {
-        self.arguments(|target| !target.starts_with("--test"))
-    }
-
-    /// The same for the programs in `tests/` folders.
-    pub(crate) fn integration_tests(&self) -> Option<Vec<&String>> {
-        self.arguments(|target| target.starts_with("--test"))
-    }
-
-    fn arguments(&self, is_wanted: impl Fn(&str) -> bool) -> Option<Vec<&String>> {
-        let mut targets = self.targets.iter().filter(|target| is_wanted(&target[0])).peekable();
-        targets.peek()?;
-        Some(self.selection.iter().chain(targets.flatten()).collect())
+    /// Cargo's arguments to build the wanted programs for which `is_selected(package, is_unit_test)` holds, if any.
+    pub(crate) fn selection(&self, is_selected: impl Fn(&str, bool) -> bool) -> Option<Vec<&str>> {
+        let programs = self.programs.iter();
+        let (mut packages, targets): (BTreeSet<&str>, BTreeSet<&Vec<String>>) = programs
+            .filter(|(package, target)| is_selected(package, target[0] != "--test"))
+            .map(|(package, target)| (package.as_str(), target))
+            .unzip();
+        packages.first()?;
+        // With the product's package beside them, dependencies get the same features as in every other build,
+        // and are not compiled again.
+        packages.insert("strongroom");
+        let packages = packages.into_iter().flat_map(|package| ["-p", package]);
+        Some(packages.chain(targets.into_iter().flatten().map(String::as_str)).collect())
     }
 
     /// Whether a test is among them.
@@ -141,9 +111,12 @@ impl TestTarget {
             }
             _ => return None,
         };
+        let binary = cargo_package(package);
         let (target, rest) = match rest {
-            ["src", rest @ ..] if ["strongroom", "bench", "xtask"].contains(&package) => {
-                (vec!["--bins"], rest)
+            ["src", rest @ ..]
+                if ["strongroom", "bench", "xtask"].contains(&package) || rest == ["main.rs"] =>
+            {
+                (vec!["--bin", &binary], rest)
             }
             ["src", rest @ ..] => (vec!["--lib"], rest),
             ["tests", file] => (vec!["--test", file.strip_suffix(".rs")?], &[][..]),
@@ -160,12 +133,13 @@ impl TestTarget {
         let target = target.into_iter().map(str::to_owned).collect();
         Some(Self { package: package.to_owned(), module, target })
     }
+}
 
-    fn cargo_package(&self) -> String {
-        match self.package.as_str() {
-            "strongroom" | "xtask" => self.package.clone(),
-            other => format!("strongroom-{other}"),
-        }
+/// The name of the package in a directory of this name.
+fn cargo_package(directory: &str) -> String {
+    match directory {
+        "strongroom" | "xtask" => directory.to_owned(),
+        other => format!("strongroom-{other}"),
     }
 }
 
@@ -201,7 +175,7 @@ mod tests {
 
     fn place(file: &str) -> Option<(String, String, String)> {
         let place = TestTarget::of(Path::new(file))?;
-        Some((place.cargo_package(), place.module, place.target.join(" ")))
+        Some((cargo_package(&place.package), place.module, place.target.join(" ")))
     }
 
     #[test]
@@ -214,7 +188,7 @@ mod tests {
                 "crates/core/vault/src/state/mod.rs",
                 expected("strongroom-vault", "state::", "--lib"),
             ),
-            ("crates/strongroom/src/up.rs", expected("strongroom", "up::", "--bins")),
+            ("crates/strongroom/src/up.rs", expected("strongroom", "up::", "--bin strongroom")),
             (
                 "crates/core/vault/tests/memory.rs",
                 expected("strongroom-vault", "", "--test memory"),
