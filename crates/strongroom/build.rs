@@ -1,4 +1,4 @@
-//! A place for the client libraries that the program carries (`src/libraries.rs`).
+//! A place for the client libraries that the program carries (`src/commands/up.rs`).
 //!
 //! Cargo has built them by the time that this package is compiled, but `cargo check` and clippy make no
 //! libraries: for these an empty file stands in.

@@ -4,17 +4,18 @@
 //! libraries beside it; it then writes its own into the region's directory, and programs load them from there.
 
 use std::fs::{self, Permissions};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
+use miniz_oxide::inflate::decompress_to_vec_zlib;
 use strongroom_provisioner::directory::{ClusterDir, create_private_dir};
 use strongroom_provisioner::{Error, Result};
 
 /// The PKCS#11 module.
 const MODULE: &str = "libstrongroom_pkcs11.so";
 
-/// The file name and content of each library that the program carries.
+/// The file name of each library that the program carries, and its content in zlib's format.
 pub type EmbeddedLibraries = &'static [(&'static str, &'static [u8])];
 
 /// The PKCS#11 module that programs of this region load.
@@ -55,8 +56,13 @@ fn unpack(dir: &Path, program: &Path, embedded: EmbeddedLibraries) -> Result<Pat
     Ok(dir.join(MODULE))
 }
 
-fn write_library(dir: &Path, name: &str, library: &[u8]) -> Result<PathBuf> {
+fn write_library(dir: &Path, name: &str, compressed: &[u8]) -> Result<PathBuf> {
     let path = dir.join(name);
+    let library = decompress_to_vec_zlib(compressed).map_err(|_| {
+        Error::file(&path)(io::Error::other(
+            "this program's copy of the library is damaged: install the program again",
+        ))
+    })?;
     if fs::read(&path).is_ok_and(|present| present == library) {
         return Ok(path);
     }
@@ -73,20 +79,22 @@ fn write_library(dir: &Path, name: &str, library: &[u8]) -> Result<PathBuf> {
 mod tests {
     use super::*;
 
-    const CARRIED: EmbeddedLibraries = &[(MODULE, b"the module"), ("cloudhsm.so", b"the provider")];
+    const CARRIED: [(&str, &[u8]); 2] = [(MODULE, b"the module"), ("cloudhsm.so", b"the provider")];
 
     #[test]
     fn unpack_replaces_only_libraries_that_differ() {
+        let compress = |library| &*miniz_oxide::deflate::compress_to_vec_zlib(library, 1).leak();
+        let embedded = &*Vec::from(CARRIED.map(|(name, it)| (name, compress(it)))).leak();
         let temporary = tempfile::tempdir().unwrap();
         let dir = temporary.path().join("lib");
-        let module = unpack(&dir, Path::new("/usr/bin/strongroom"), CARRIED).unwrap();
+        let module = unpack(&dir, Path::new("/usr/bin/strongroom"), embedded).unwrap();
         assert_eq!(module, dir.join(MODULE));
         let written = fs::metadata(&module).unwrap().modified().unwrap();
         fs::write(dir.join("cloudhsm.so"), "of another version").unwrap();
 
-        unpack(&dir, Path::new("/opt/strongroom"), CARRIED).unwrap();
+        unpack(&dir, Path::new("/opt/strongroom"), embedded).unwrap();
         for (name, library) in CARRIED {
-            assert!(fs::read(dir.join(name)).unwrap() == *library, "{name}");
+            assert!(fs::read(dir.join(name)).unwrap() == library, "{name}");
         }
         assert_eq!(fs::metadata(&module).unwrap().modified().unwrap(), written);
         assert_eq!(fs::read_link(dir.join("strongroom")).unwrap(), Path::new("/opt/strongroom"));

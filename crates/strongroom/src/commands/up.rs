@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 use strongroom_description::SealSetting;
+use strongroom_embed::compressed_library;
 use strongroom_files::escape::shell_quote;
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::volume;
@@ -22,14 +23,8 @@ use crate::commands::arguments::{ClusterOptions, ModeArgument, RegionOptions};
 
 /// Each library's file name, and its bytes from cargo's build (`build.rs`).
 pub(crate) static LIBRARIES: EmbeddedLibraries = &[
-    (
-        "libstrongroom_pkcs11.so",
-        include_bytes!(concat!(env!("OUT_DIR"), "/../../../deps/libstrongroom_pkcs11.so")),
-    ),
-    (
-        "cloudhsm.so",
-        include_bytes!(concat!(env!("OUT_DIR"), "/../../../deps/libstrongroom_ossl.so")),
-    ),
+    ("libstrongroom_pkcs11.so", compressed_library!("libstrongroom_pkcs11.so")),
+    ("cloudhsm.so", compressed_library!("libstrongroom_ossl.so")),
 ];
 
 #[derive(Args)]
@@ -188,8 +183,12 @@ pub(crate) fn print_env(options: EnvOptions) -> Result {
 mod tests {
     #[test]
     fn embedded_libraries_were_built() {
-        for (name, library) in super::LIBRARIES {
-            assert!(library.starts_with(b"\x7fELF"), "{name} was not built");
+        let dir = tempfile::tempdir().unwrap();
+        for path in strongroom_region::libraries::install(dir.path(), super::LIBRARIES).unwrap() {
+            assert!(
+                std::fs::read(&path).unwrap().starts_with(b"\x7fELF"),
+                "{path:?} was not built"
+            );
         }
     }
 }
