@@ -14,3 +14,10 @@ def poll(condition, seconds):
         if (found := condition()) or begin > deadline:
             return found
         time.sleep(min(max(4 * (time.monotonic() - begin), 0.05), 1))
+
+
+def wait_for(what, condition, seconds=120):
+    """The condition's first true value. The timeout allows for a busy machine: it detects failures and measures nothing."""
+    found = poll(condition, seconds)
+    assert found, f"never true: {what}"
+    return found

@@ -1,0 +1,14 @@
+"""What all Python scenarios share. The Rust test that starts a scenario puts `tests/clients` on its PYTHONPATH.
+
+`harness.servers` starts servers. It is not imported here, because importing it prepares the working directory.
+"""
+
+import os
+
+from .cases import case, finish
+from .commands import attempt, execute, refused, run, shell, strongroom
+from .waiting import poll, wait_for
+
+__all__ = ["IS_FULL", "attempt", "case", "execute", "finish", "poll", "refused", "run", "shell", "strongroom", "wait_for"]
+
+IS_FULL = os.environ.get("STRONGROOM_FULL") == "1"
