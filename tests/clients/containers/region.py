@@ -6,7 +6,7 @@ from pathlib import Path
 
 import boto3
 import botocore.exceptions
-from harness import *
+from common import *
 from runner import Container, apply_fs_group, root_volume, volume, wait_for
 
 

@@ -1,6 +1,6 @@
 """The image as a server: which volumes it trusts, a restart under `fsGroup`, and S3 over https.
 
-Environment, beside that of harness.py: S3, the command that starts a server for S3's API.
+Environment, beside that of common.py: S3, the command that starts a server for S3's API.
 """
 
 import os
@@ -9,7 +9,7 @@ import subprocess
 from pathlib import Path
 
 import boto3
-from harness import *
+from common import *
 from runner import GATEWAY, Container, apply_fs_group, new_address, projected_volume, root_volume, set_names, volume, wait_for
 
 DIR = "/var/lib/strongroom-server"

@@ -4,7 +4,7 @@ import os
 import time
 from pathlib import Path
 
-from harness import *
+from common import *
 from runner import Container, set_names, volume, wait_for
 
 MOMENTS = int(os.environ.get("MOMENTS", 12 if IS_FULL else 2))

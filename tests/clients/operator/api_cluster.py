@@ -11,7 +11,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from command import Command, Result, execute
 from common_actions import removal
 from deployment import Fault
-from harness import strongroom
+from harness.servers import strongroom
 from local_region import LocalRegion, crash
 from report import eventually, log, require, require_soon
 

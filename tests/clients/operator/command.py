@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from harness import STRONGROOM
+from harness.servers import STRONGROOM
 from report import log
 
 

@@ -11,7 +11,7 @@ import gateway_procedures
 import quorum_procedures
 import server_procedures
 import up_procedures
-from harness import STRONGROOM
+from harness.servers import STRONGROOM
 from machine import RELEASED
 
 # By the set-up, the COMMANDS, the checks and `key_lifecycle.py`. The procedures name theirs with `runs`.

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from command import execute
-from harness import ADMIN_PIN, USER_PIN
+from harness.servers import ADMIN_PIN, USER_PIN
 from key_lifecycle import KeyLifecycle
 from ledger import Ledger
 from report import ENFORCED, log

@@ -8,7 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-from harness import MODULE
+from harness.servers import MODULE
 from report import log, require
 
 

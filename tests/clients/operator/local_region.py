@@ -7,7 +7,7 @@ from pathlib import Path
 
 from command import execute
 from deployment import Deployment, Fault, Hsm
-from harness import wait_for
+from harness.servers import wait_for
 from processes import drop_packets, send, services
 from report import require, require_soon
 

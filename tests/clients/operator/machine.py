@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import Server, wait_for
+from harness.servers import Server, wait_for
 from processes import processes, send, shell
 
 LAPTOP = "10.0.0.254"

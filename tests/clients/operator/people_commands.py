@@ -4,7 +4,7 @@ import shutil
 import time
 
 from command import Command, execute, run
-from harness import KIT, strongroom
+from harness.servers import KIT, strongroom
 import messages
 from report import require
 

@@ -7,7 +7,7 @@ import re
 import subprocess
 
 from command import execute
-from harness import STRONGROOM
+from harness.servers import STRONGROOM
 from machine import RELEASED_LEVEL
 from report import ENFORCED, eventually, log, require
 

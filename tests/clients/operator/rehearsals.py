@@ -6,7 +6,7 @@ import signal
 from pathlib import Path
 
 from command import Command, Interruption, execute, kill_with
-from harness import STRONGROOM, USER_PIN
+from harness.servers import STRONGROOM, USER_PIN
 from machine import Machine
 from report import log, require
 

@@ -14,7 +14,7 @@ import server_procedures
 from command import execute
 from deployment import Deployment, Hsm
 from gateways import GatewayClients
-from harness import INIT, KIT, STRONGROOM, strongroom
+from harness.servers import INIT, KIT, STRONGROOM, strongroom
 from machine import LAPTOP, RELEASED, Machine, create_switch
 from name_server import NameServer
 from report import log, require

@@ -10,7 +10,7 @@ import rehearsals
 from command import Command, run
 from common_actions import removal
 from deployment import Fault
-from harness import STRONGROOM
+from harness.servers import STRONGROOM
 from machine import RELEASED, RELEASED_LEVEL
 from processes import drop_packets
 from report import log, require

@@ -10,7 +10,7 @@ from pathlib import Path
 import common_actions
 from command import execute
 from deployment import Fault
-from harness import STRONGROOM
+from harness.servers import STRONGROOM
 from processes import drop_packets, send, services, shell
 from report import require_soon
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from command import Interruption, kill_with
 from deployment import Deployment
-from harness import KIT
+from harness.servers import KIT
 from procedures import runs
 from processes import shell
 

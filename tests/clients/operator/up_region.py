@@ -8,7 +8,7 @@ import up_procedures
 from command import Command, execute
 from common_actions import removal
 from gateways import GatewayClients
-from harness import strongroom
+from harness.servers import strongroom
 from local_region import LocalRegion
 from processes import shell
 from report import log

@@ -10,7 +10,7 @@ from hashlib import sha256
 from pathlib import Path
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from harness import Server, reported, wait_for
+from harness.servers import Server, reported, wait_for
 from swtpm import Tpm
 
 PCRS = "sha256:2,4,9,12,15"

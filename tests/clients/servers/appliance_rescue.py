@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from appliance_host import Appliance, Bucket, Image, Machine, claim_options
-from harness import ADMIN_PIN, INIT, KIT, OWNER, USER_PIN, Server, attempt, cli, labels, make_key, refused, reported, status, strongroom
+from harness.servers import ADMIN_PIN, INIT, KIT, OWNER, USER_PIN, Server, attempt, cli, labels, make_key, refused, reported, status, strongroom
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish  # noqa: E402

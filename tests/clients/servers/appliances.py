@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from appliance_host import Appliance, Bucket, Image, Machine, claim_options
-from harness import (INIT, IS_FULL, KIT, MODULE, OWNER, STARTED, STRONGROOM, USER_PIN, Server, assert_healthy, attempt, killed_at, labels,
+from harness.servers import (INIT, IS_FULL, KIT, MODULE, OWNER, STARTED, STRONGROOM, USER_PIN, Server, assert_healthy, attempt, killed_at, labels,
                      make_key, problems, refused, reported, status, strongroom, wait_for, wait_for_backup)
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))

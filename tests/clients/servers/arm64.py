@@ -13,7 +13,7 @@ import threading
 from pathlib import Path
 
 import harness
-from harness import INIT, USER_PIN, Server, attempt, cli, labels, make_key, status, strongroom, wait_for
+from harness.servers import INIT, USER_PIN, Server, attempt, cli, labels, make_key, status, strongroom, wait_for
 import messages
 
 if os.getpid() != 1:

@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 import PyKCS11
-from harness import INIT, MODULE, USER_PIN, Server, pkcs11_session, status, strongroom, wait_for
+from harness.servers import INIT, MODULE, USER_PIN, Server, pkcs11_session, status, strongroom, wait_for
 
 IDLE_SECONDS, BUSY_SECONDS_MIN = 5, 30
 

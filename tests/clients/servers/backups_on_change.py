@@ -4,7 +4,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from harness import (INIT, KIT, OWNER, Server, labels, make_key, problems, refused, status, strongroom, wait_for,
+from harness.servers import (INIT, KIT, OWNER, Server, labels, make_key, problems, refused, status, strongroom, wait_for,
                      wait_for_backup)
 import messages
 

@@ -14,7 +14,7 @@ from collections import Counter
 from pathlib import Path
 
 import boto3
-from harness import INIT, KIT, Server, assert_restarts_and_restores, attempt, labels, make_key, problems, refused, status, strongroom, wait_for, wait_for_backup
+from harness.servers import INIT, KIT, Server, assert_restarts_and_restores, attempt, labels, make_key, problems, refused, status, strongroom, wait_for, wait_for_backup
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish  # noqa: E402

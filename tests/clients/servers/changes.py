@@ -6,7 +6,7 @@ import os
 import shutil
 from pathlib import Path
 
-from harness import (INIT, KIT, OWNER, Server, assert_healthy, attempt, cli, labels, make_key, refused, status,
+from harness.servers import (INIT, KIT, OWNER, Server, assert_healthy, attempt, cli, labels, make_key, refused, status,
                      strongroom, wait_for)
 import messages
 

@@ -9,7 +9,7 @@ import urllib.parse
 import urllib.request
 from pathlib import Path
 
-from harness import INIT, STRONGROOM, Server, refused, reported, status, strongroom, wait_for
+from harness.servers import INIT, STRONGROOM, Server, refused, reported, status, strongroom, wait_for
 import messages
 
 browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())

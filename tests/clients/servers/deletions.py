@@ -12,7 +12,7 @@ from pathlib import Path
 
 import boto3
 import PyKCS11
-from harness import (ADMIN_PIN, INIT, IS_FULL, KIT, MODULE, OWNER, STRONGROOM, USER_PIN, Server, attempt, cli, labels, make_key,
+from harness.servers import (ADMIN_PIN, INIT, IS_FULL, KIT, MODULE, OWNER, STRONGROOM, USER_PIN, Server, attempt, cli, labels, make_key,
                      pkcs11_session, refused, reported, strongroom, wait_for, wait_for_backup)
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient

@@ -9,7 +9,7 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from harness import (ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, assert_restarts_and_restores, attempt, cli, labels, make_key,
+from harness.servers import (ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, assert_restarts_and_restores, attempt, cli, labels, make_key,
                      pkcs11_session, problems, refused, refused_as, reported, status, strongroom, wait_for, wait_for_backup)
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))

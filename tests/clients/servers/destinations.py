@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from harness import INIT, OWNER, Server, assert_healthy, make_key, refused, status, strongroom, wait_for
+from harness.servers import INIT, OWNER, Server, assert_healthy, make_key, refused, status, strongroom, wait_for
 import messages
 from s3 import AWS, start_s3
 

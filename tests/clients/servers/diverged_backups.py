@@ -5,7 +5,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from harness import INIT, KIT, OWNER, Server, labels, make_key, problems, refused, strongroom, wait_for, wait_for_backup
+from harness.servers import INIT, KIT, OWNER, Server, labels, make_key, problems, refused, strongroom, wait_for, wait_for_backup
 import messages
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))

@@ -6,7 +6,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from harness import KIT, STRONGROOM, strongroom, wait_for
+from harness.servers import KIT, STRONGROOM, strongroom, wait_for
 import messages
 
 

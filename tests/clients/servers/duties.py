@@ -9,7 +9,7 @@ from pathlib import Path
 import boto3
 import botocore.config
 import PyKCS11
-from harness import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, labels,
+from harness.servers import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, labels,
                      make_key, pkcs11_session, refused, problems, status, strongroom, wait_for)
 import messages
 from kmip.core import enums

@@ -4,7 +4,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from harness import INIT, KIT, Server, assert_healthy, killed_at, labels, make_key, status, strongroom, wait_for
+from harness.servers import INIT, KIT, Server, assert_healthy, killed_at, labels, make_key, status, strongroom, wait_for
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish

@@ -12,7 +12,7 @@ import threading
 from pathlib import Path
 
 import PyKCS11
-from harness import (INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, labels, make_key, pkcs11_session, refused,
+from harness.servers import (INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, labels, make_key, pkcs11_session, refused,
                      refused_as, status, strongroom, wait_for)
 import messages
 

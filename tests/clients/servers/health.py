@@ -9,7 +9,7 @@ import socket
 import subprocess
 from pathlib import Path
 
-from harness import ADMIN_PIN, INIT, IS_FULL, KIT, STRONGROOM, Server, attempt, cli, refused, status, strongroom, wait_for
+from harness.servers import ADMIN_PIN, INIT, IS_FULL, KIT, STRONGROOM, Server, attempt, cli, refused, status, strongroom, wait_for
 import messages
 
 USERS = ["kms_gateway", "kmip_gateway"]

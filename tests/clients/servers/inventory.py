@@ -6,7 +6,7 @@ import json
 import time
 from datetime import datetime
 
-from harness import (ADMIN_PIN, IS_FULL, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, refused, status, strongroom, wait_for,
+from harness.servers import (ADMIN_PIN, IS_FULL, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, refused, status, strongroom, wait_for,
                      wait_for_backup)
 from key_uses import AUDITOR, HOSTILE_LABEL, UsedCluster
 

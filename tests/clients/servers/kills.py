@@ -9,7 +9,7 @@ import os
 import shutil
 import signal
 
-from harness import INIT, IS_FULL, OWNER, Server, assert_healthy, attempt, labels, make_key, strongroom
+from harness.servers import INIT, IS_FULL, OWNER, Server, assert_healthy, attempt, labels, make_key, strongroom
 
 KMS = ["--kms"] if IS_FULL else []
 

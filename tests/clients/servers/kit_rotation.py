@@ -13,7 +13,7 @@ from pathlib import Path
 
 import boto3
 from botocore.config import Config
-from harness import (INIT, KIT, OWNER, STRONGROOM, USER_PIN, Server, assert_healthy, attempt, labels, make_key, problems, refused,
+from harness.servers import (INIT, KIT, OWNER, STRONGROOM, USER_PIN, Server, assert_healthy, attempt, labels, make_key, problems, refused,
                      reported, status, strongroom, wait_for_backup)
 import messages
 from kmip.pie.client import ProxyKmipClient

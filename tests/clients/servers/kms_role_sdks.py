@@ -20,7 +20,7 @@ import time
 from pathlib import Path
 
 import boto3
-from harness import ADMIN_PIN, INIT, KIT, STRONGROOM, Server, cli, strongroom
+from harness.servers import ADMIN_PIN, INIT, KIT, STRONGROOM, Server, cli, strongroom
 
 ROOT = Path(__file__).resolve().parents[3]
 PROGRAMS = ROOT / "tests/clients/kms/sdks"

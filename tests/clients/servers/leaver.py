@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import (ADMIN_PIN, INIT, KIT, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, killed_at, labels, make_key, problems,
+from harness.servers import (ADMIN_PIN, INIT, KIT, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, killed_at, labels, make_key, problems,
                      refused_as, status, strongroom, wait_for, wait_for_backup)
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))

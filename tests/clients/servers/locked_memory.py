@@ -9,7 +9,7 @@ if os.geteuid() == 0 and "--limited" not in sys.argv:
     # No limit binds root's capabilities.
     os.execvp("setpriv", ["setpriv", "--bounding-set=-ipc_lock,-sys_resource", sys.executable, *sys.argv, "--limited"])
 
-from harness import INIT, KIT, OWNER, Server, assert_healthy, labels, make_key, refused, strongroom
+from harness.servers import INIT, KIT, OWNER, Server, assert_healthy, labels, make_key, refused, strongroom
 
 
 def limit(size):

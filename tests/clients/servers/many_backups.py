@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from harness import INIT, KIT, Server, strongroom
+from harness.servers import INIT, KIT, Server, strongroom
 import messages
 
 strongroom("init", Server("--backup-to", "disk", "--backup-budget", "0"), "--dir", "prod", *INIT)

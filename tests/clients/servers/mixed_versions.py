@@ -1,12 +1,12 @@
 """Servers of the last release and of today are one cluster, and either version's commands manage it until `upgrade`.
 
-Environment, beside that of harness.py: RELEASED_PROGRAM, that release's `strongroom`.
+Environment, beside that of harness/servers.py: RELEASED_PROGRAM, that release's `strongroom`.
 """
 
 import os
 import shutil
 
-from harness import INIT, KIT, STRONGROOM, Server, assert_healthy, labels, make_key, status, strongroom
+from harness.servers import INIT, KIT, STRONGROOM, Server, assert_healthy, labels, make_key, status, strongroom
 
 OLD = os.environ["RELEASED_PROGRAM"]
 JOIN = ["--dir", "prod", *KIT, "--token-file", "token", "--yes"]

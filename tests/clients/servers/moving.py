@@ -1,6 +1,6 @@
 """Clusters of the released versions move onto servers, by their backup key or their key holders.
 
-Environment, beside that of harness.py: RELEASED, the directory with each release's stored data.
+Environment, beside that of harness/servers.py: RELEASED, the directory with each release's stored data.
 """
 
 import glob
@@ -13,7 +13,7 @@ from pathlib import Path
 
 import boto3
 from drills import assert_interrupted_drills_leave_nothing
-from harness import KIT, OWNER, Server, assert_healthy, attempt, cli, labels, refused, reported, strongroom, wait_for
+from harness.servers import KIT, OWNER, Server, assert_healthy, attempt, cli, labels, refused, reported, strongroom, wait_for
 
 OAEP = "-pkeyopt rsa_padding_mode:oaep -pkeyopt rsa_oaep_md:sha256"
 

@@ -15,7 +15,7 @@ if os.getpid() != 1:
     # All that it starts ends with it.
     os.execvp("unshare", ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", sys.executable, __file__])
 
-from harness import ADMIN_PIN, INIT, STRONGROOM, USER_PIN, Server, attempt, cli, make_key, problems, strongroom, wait_for  # noqa: E402
+from harness.servers import ADMIN_PIN, INIT, STRONGROOM, USER_PIN, Server, attempt, cli, make_key, problems, strongroom, wait_for  # noqa: E402
 import messages  # noqa: E402
 
 

@@ -2,7 +2,7 @@
 
 import shutil
 
-from harness import INIT, KIT, OWNER, Server, assert_healthy, attempt, refused, status, strongroom
+from harness.servers import INIT, KIT, OWNER, Server, assert_healthy, attempt, refused, status, strongroom
 import messages
 
 JOIN = [*OWNER, "--yes"]

@@ -1,6 +1,6 @@
 """A server of 0.3.0 writes an audit record that it can't archive. Today's server archives and prunes it.
 
-Environment, beside that of harness.py: RELEASED_PROGRAM, and HOLD_LIBRARY, the compiled hold_housekeeping.c.
+Environment, beside that of harness/servers.py: RELEASED_PROGRAM, and HOLD_LIBRARY, the compiled hold_housekeeping.c.
 """
 
 import multiprocessing
@@ -9,7 +9,7 @@ import signal
 from pathlib import Path
 
 import PyKCS11
-from harness import INIT, MODULE, STRONGROOM, USER_PIN, Server, attempt, pkcs11_session, problems, strongroom, wait_for
+from harness.servers import INIT, MODULE, STRONGROOM, USER_PIN, Server, attempt, pkcs11_session, problems, strongroom, wait_for
 
 PROGRAMS, USES, LOG_BYTES_MAX = 24, 1200, 1_000_000
 RELEASED = os.environ["RELEASED_PROGRAM"]

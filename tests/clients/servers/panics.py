@@ -7,7 +7,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from harness import INIT, OWNER, STRONGROOM, Server, assert_healthy, attempt, status, strongroom, wait_for
+from harness.servers import INIT, OWNER, STRONGROOM, Server, assert_healthy, attempt, status, strongroom, wait_for
 
 Path("places").mkdir()
 subprocess.run(["cc", "-shared", "-fPIC", "-o", "panic_at.so", Path(__file__).with_name("panic_at.c"), "-ldl"], check=True)

@@ -5,7 +5,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from harness import ADMIN_PIN, STRONGROOM, USER_PIN, Server, wait_for_backup
+from harness.servers import ADMIN_PIN, STRONGROOM, USER_PIN, Server, wait_for_backup
 
 WRITERS = []
 

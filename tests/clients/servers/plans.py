@@ -7,7 +7,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from harness import (INIT, KIT, OWNER, Server, assert_healthy, killed_at, labels, make_key, problems,
+from harness.servers import (INIT, KIT, OWNER, Server, assert_healthy, killed_at, labels, make_key, problems,
                      refused_as, reported, status, strongroom, wait_for)
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))

@@ -7,7 +7,7 @@ import stat
 import sys
 from pathlib import Path
 
-from harness import INIT, STRONGROOM, Server, attempt, strongroom, wait_for
+from harness.servers import INIT, STRONGROOM, Server, attempt, strongroom, wait_for
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish

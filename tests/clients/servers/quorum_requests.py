@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
-from harness import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, STRONGROOM, USER_PIN, Server, assert_healthy, attempt, labels, make_key,
+from harness.servers import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, STRONGROOM, USER_PIN, Server, assert_healthy, attempt, labels, make_key,
                      problems, refused, status, strongroom, wait_for)
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))

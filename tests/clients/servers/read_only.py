@@ -7,7 +7,7 @@ import sys
 if "--unshared" not in sys.argv:
     os.execvp("unshare", ["unshare", "--mount", sys.executable, *sys.argv, "--unshared"])
 
-from harness import Server, wait_for
+from harness.servers import Server, wait_for
 
 os.mkdir("srv")
 subprocess.run(["mount", "-t", "tmpfs", "-o", "ro", "tmpfs", "srv"], check=True)

@@ -10,7 +10,7 @@ import ssl
 import sys
 from pathlib import Path
 
-from harness import (INIT, KIT, USER_PIN, Server, assert_healthy, attempt, labels, make_key, problems, refused, status,
+from harness.servers import (INIT, KIT, USER_PIN, Server, assert_healthy, attempt, labels, make_key, problems, refused, status,
                      strongroom, wait_for, wait_for_backup)
 import messages
 from kmip.core import enums

@@ -1,6 +1,6 @@
 """No removal costs the keys or the majority, and none reports a false success.
 
-Environment, beside that of harness.py: FOUNDER, the `strongroom` that creates the cluster and so sets its level, and
+Environment, beside that of harness/servers.py: FOUNDER, the `strongroom` that creates the cluster and so sets its level, and
 SERVER_PROGRAM, the one that the servers run after that. Both default to today's, whose commands are tested.
 """
 
@@ -10,7 +10,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import (INIT, KIT, OWNER, STRONGROOM, Server, assert_healthy, attempt, labels, make_key, refused, status,
+from harness.servers import (INIT, KIT, OWNER, STRONGROOM, Server, assert_healthy, attempt, labels, make_key, refused, status,
                      strongroom, wait_for)
 import messages
 

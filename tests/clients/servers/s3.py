@@ -6,7 +6,7 @@ import socket
 import subprocess
 
 import boto3
-from harness import wait_for
+from harness.servers import wait_for
 
 S3_HOST = f"{os.environ['NETWORK']}.255"
 AWS = {"AWS_ACCESS_KEY_ID": "AKIABACKUPS000000000", "AWS_SECRET_ACCESS_KEY": "b" * 40, "AWS_REGION": "us-east-1",

@@ -10,7 +10,7 @@ import urllib.request
 from pathlib import Path
 
 import boto3
-from harness import (INIT, KIT, OWNER, Server, assert_healthy, assert_restarts_and_restores, attempt, labels, make_key, problems, refused, status,
+from harness.servers import (INIT, KIT, OWNER, Server, assert_healthy, assert_restarts_and_restores, attempt, labels, make_key, problems, refused, status,
                      strongroom, wait_for, wait_for_backup)
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import sealed_files
-from harness import INIT, OWNER, Server, assert_healthy, assert_restarts_and_restores, labels, make_key, problems, refused, status, strongroom, wait_for
+from harness.servers import INIT, OWNER, Server, assert_healthy, assert_restarts_and_restores, labels, make_key, problems, refused, status, strongroom, wait_for
 import messages
 from swtpm import Tpm
 

@@ -13,7 +13,7 @@ from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from pathlib import Path
 
 import PyKCS11
-from harness import INIT, IS_FULL, MODULE, OWNER, USER_PIN, Server, pkcs11_session, strongroom, wait_for, wait_for_backup
+from harness.servers import INIT, IS_FULL, MODULE, OWNER, USER_PIN, Server, pkcs11_session, strongroom, wait_for, wait_for_backup
 from s3 import AWS, start_seaweedfs
 
 ROUNDS, KEYS = (20, 10_000) if IS_FULL else (2, 80)

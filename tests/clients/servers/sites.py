@@ -27,7 +27,7 @@ import outputs  # noqa: E402
 import pages  # noqa: E402
 import site_network  # noqa: E402
 from cases import case, finish  # noqa: E402
-from harness import INIT, KIT, MODULE, STRONGROOM, USER_PIN, Server, attempt, cli, make_key, status, strongroom, wait_for  # noqa: E402
+from harness.servers import INIT, KIT, MODULE, STRONGROOM, USER_PIN, Server, attempt, cli, make_key, status, strongroom, wait_for  # noqa: E402
 
 PAGE = pages.ROOT / "docs/manual/operate/sites.md"
 PRINTED = [it for block in pages.blocks(PAGE) for it in pages.commands(block)]

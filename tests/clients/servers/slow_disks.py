@@ -1,13 +1,13 @@
 """Servers whose syncs are slow are set up, restarted and replaced, and start each HSM only once.
 
-Environment, beside that of harness.py: INTERCEPTOR, the compiled intercept_calls.c; SYNC_MS_FILE, which has the delay.
+Environment, beside that of harness/servers.py: INTERCEPTOR, the compiled intercept_calls.c; SYNC_MS_FILE, which has the delay.
 """
 
 import os
 import shlex
 from pathlib import Path
 
-from harness import INIT, IS_FULL, KIT, OWNER, STRONGROOM, Server, assert_healthy, labels, make_key, problems, status, strongroom
+from harness.servers import INIT, IS_FULL, KIT, OWNER, STRONGROOM, Server, assert_healthy, labels, make_key, problems, status, strongroom
 
 SLOW = Path("slow-strongroom").absolute()
 command = [os.environ["INTERCEPTOR"], "sync-delay", os.environ["SYNC_MS_FILE"], STRONGROOM]

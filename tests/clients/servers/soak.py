@@ -1,7 +1,7 @@
 """Three servers under a mixed load without pauses, while they back up and archive. No call may fail, no process may grow,
 and the archive must verify and have every use of a key.
 
-Environment, beside that of harness.py: SOAK_SECONDS. The load keeps a fixed number of keys, so growth is a leak.
+Environment, beside that of harness/servers.py: SOAK_SECONDS. The load keeps a fixed number of keys, so growth is a leak.
 """
 
 import collections
@@ -18,7 +18,7 @@ from pathlib import Path
 import boto3
 import botocore.config
 import PyKCS11
-from harness import ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, attempt, cli, pkcs11_session, status, strongroom
+from harness.servers import ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, attempt, cli, pkcs11_session, status, strongroom
 import messages
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient

@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 
 import PyKCS11
-from harness import INIT, MODULE, USER_PIN, Server, assert_healthy, labels, pkcs11_session, problems, status, strongroom, wait_for, wait_for_backup
+from harness.servers import INIT, MODULE, USER_PIN, Server, assert_healthy, labels, pkcs11_session, problems, status, strongroom, wait_for, wait_for_backup
 
 
 def write_seal():

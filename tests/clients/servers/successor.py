@@ -9,7 +9,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from harness import INIT, MODULE, OWNER, USER_PIN, Server, attempt, labels, make_key, pkcs11_session, strongroom, wait_for
+from harness.servers import INIT, MODULE, OWNER, USER_PIN, Server, attempt, labels, make_key, pkcs11_session, strongroom, wait_for
 
 LOGIN = {"CLOUDHSM_ROLE": "crypto-user", "CLOUDHSM_PIN": USER_PIN}
 

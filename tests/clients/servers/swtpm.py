@@ -8,7 +8,7 @@ import subprocess
 import threading
 import tty
 
-from harness import wait_for
+from harness.servers import wait_for
 
 
 class Tpm:

@@ -14,7 +14,7 @@ from pathlib import Path
 import PyKCS11
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
-from harness import (ADMIN_PIN, INIT, MODULE, OWNER, Server, assert_healthy, attempt, cli, pkcs11_session, problems, refused,
+from harness.servers import (ADMIN_PIN, INIT, MODULE, OWNER, Server, assert_healthy, attempt, cli, pkcs11_session, problems, refused,
                      status, strongroom, wait_for, wait_for_backup)
 
 ISSUER, SUBJECT = "https://issuer.example", "system:serviceaccount:shop:signer"

@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import INIT, KIT, OWNER, STRONGROOM, Server, attempt, problems, refused, status, strongroom, wait_for
+from harness.servers import INIT, KIT, OWNER, STRONGROOM, Server, attempt, problems, refused, status, strongroom, wait_for
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 import messages

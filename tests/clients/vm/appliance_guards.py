@@ -61,7 +61,7 @@ sys.path.insert(0, str(REPOSITORY / "tests/clients/servers"))
 
 from appliance_host import Bucket, Machine, MeasuredImage  # noqa: E402
 from cases import case, finish  # noqa: E402
-from harness import (INIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, attempt, labels, pkcs11_session, problems, refused,  # noqa: E402
+from harness.servers import (INIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, attempt, labels, pkcs11_session, problems, refused,  # noqa: E402
                      status, strongroom, wait_for, wait_for_backup)
 
 GENUINE, SHELL = MeasuredImage("genuine.img"), MeasuredImage("shell.img")

@@ -15,13 +15,12 @@ from pathlib import Path
 
 import PyKCS11
 
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-import alerts  # noqa: E402
-from polling import poll  # noqa: E402
+import alerts
+
+from . import IS_FULL, attempt, strongroom, wait_for
 
 STRONGROOM = os.environ["STRONGROOM"]
 MODULE = Path(STRONGROOM).with_name("libstrongroom_pkcs11.so")
-IS_FULL = os.environ.get("STRONGROOM_FULL") == "1"
 ADMIN_PIN, USER_PIN = "admin:admin-password", "crypto_user:user-password"
 KIT = ["--passphrase-file", "passphrase"]
 OWNER = [*KIT, "--token-file", "token", "--admin-password-file", "admin-password"]
@@ -38,25 +37,6 @@ Path("admin-password").write_bytes("admin-password\r\n".encode("utf-8-sig"))
 Path("user-password").write_bytes("user-password\r\n".encode("utf-16"))
 
 
-def wait_for(what, condition, seconds=90):
-    found = poll(condition, seconds)
-    assert found, f"never true: {what}"
-    return found
-
-
-def attempt(*arguments, env=None, program=None):
-    # Not a default argument, since a script may change it.
-    command = [program or STRONGROOM, *map(str, arguments)]
-    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, start_new_session=True,
-                          env={**os.environ, **(env or {})})
-
-
-def strongroom(*arguments, env=None, program=None):
-    ran = attempt(*arguments, env=env, program=program)
-    assert ran.returncode == 0, (arguments, ran.stdout, ran.stderr)
-    return ran.stdout
-
-
 def reported(*arguments, env=None, code=0):
     """The command's JSON, which must be all of its standard output."""
     ran = attempt(*arguments, "--json", env=env)
@@ -64,13 +44,6 @@ def reported(*arguments, env=None, code=0):
     found = json.loads(ran.stdout)
     assert ("error" in found) == (code != 0), found
     return found
-
-
-def refused(words, *arguments, env=None):
-    """The command fails with these words. Returns its standard output."""
-    ran = attempt(*arguments, env=env)
-    assert ran.returncode != 0 and words in ran.stdout + ran.stderr, (words, arguments, ran.stdout, ran.stderr)
-    return ran.stdout
 
 
 def refused_as(kind, *arguments):
