@@ -1,7 +1,7 @@
 //! What backups after changes cost, by the number of keys. `tests/clients/servers/backup_cost.py` runs the server.
 
 use serde_json::Value;
-use strongroom_tests::{Scratch, servers_script};
+use strongroom_tests::servers_scenario;
 
 use crate::report::{budget, me};
 
@@ -9,10 +9,7 @@ use crate::report::{budget, me};
 const KEYS: [&str; 4] = ["1000", "10000", "100000", "995000"];
 
 pub(crate) fn run() -> Result<Value, String> {
-    let scratch = Scratch::new("bench-backups");
-    let mut script =
-        servers_script("backup_cost", &scratch).args(KEYS).env("BENCH", me()?).into_command();
-    let output = script.output().map_err(|e| e.to_string())?;
+    let output = servers_scenario("backup_cost").args(KEYS).env("BENCH", me()?).output();
     if !output.status.success() {
         return Err(String::from_utf8_lossy(&output.stderr).into_owned());
     }

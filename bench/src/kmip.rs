@@ -5,7 +5,9 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use serde_json::Value;
-use strongroom_tests::{Program, Region, kept, program_at, python_with, release, unused_address};
+use strongroom_tests::{
+    Program, Region, client, kept, path_with, program_at, python_with, release, unused_address,
+};
 
 use crate::report::budget;
 
@@ -18,8 +20,12 @@ pub(crate) fn script<'a>(
     let python = program_at(&python_with(&kept("pykmip-0.11.0"), &["pykmip==0.11.0"]));
     let python =
         environment.into_iter().fold(python, |python, (name, value)| python.env(name, value));
-    let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
-    python.env("PATH", path).arg(release().join("../../tests/clients/kmip").join(name))
+    let strongroom = programs.join("strongroom");
+    python
+        .env("PYTHONPATH", client(""))
+        .env("STRONGROOM", &strongroom)
+        .env("PATH", path_with(&[strongroom]))
+        .arg(client("kmip").join(name))
 }
 
 /// Starts the region's KMIP gateway. Returns false if the programs in this folder have none.

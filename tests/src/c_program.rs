@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::{Scratch, debian_file, program};
+use crate::{Scratch, client, debian_file, program};
 
 /// Where Debian's libp11-kit-dev keeps a `pkcs11.h` that we did not write.
 const PKCS11_H: &str = "/usr/include/p11-kit-1/p11-kit";
@@ -13,7 +13,7 @@ const PKCS11_H: &str = "/usr/include/p11-kit-1/p11-kit";
 /// If it does not compile, with the compiler's output.
 #[must_use]
 pub fn compile_for_windows(name: &str, end: &str, scratch: &Scratch) -> PathBuf {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(name);
+    let source = client(name);
     let target = scratch.file(&format!("{name}{end}"));
     program("x86_64-w64-mingw32-gcc")
         .args(["-std=c11", "-O1", "-Wall", "-Wextra", "-Werror"])
@@ -67,17 +67,16 @@ pub fn compile_with(name: &str, others: &[&str], scratch: &Scratch) -> PathBuf {
 /// Compiles the library that gives a program another clock by `LD_PRELOAD`.
 #[must_use]
 pub fn clock_library(scratch: &Scratch) -> PathBuf {
-    let (source, library) =
-        (concat!(env!("CARGO_MANIFEST_DIR"), "/clients/control/clock.c"), scratch.file("clock.so"));
-    program("cc").args(["-D_GNU_SOURCE", "-shared", "-fPIC", source, "-o"]).arg(&library).ok();
+    let library = scratch.file("clock.so");
+    let compiler = program("cc").args(["-D_GNU_SOURCE", "-shared", "-fPIC"]);
+    compiler.arg(client("control/clock.c")).arg("-o").arg(&library).ok();
     library
 }
 
 /// Compiles `tests/clients/NAME.c` as a PKCS#11 module.
 #[must_use]
 pub fn compile_module(name: &str, scratch: &Scratch) -> PathBuf {
-    let source =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(name).with_extension("c");
+    let source = client(name).with_extension("c");
     let module = scratch.file(&format!("{name}.so"));
     program("cc")
         .args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-I"])

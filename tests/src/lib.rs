@@ -24,8 +24,8 @@ mod process;
 mod program;
 mod region;
 mod relay;
+mod scenario;
 mod scratch;
-mod servers;
 mod site;
 mod suites;
 mod tls;
@@ -52,8 +52,8 @@ pub use process::{ByHand, command_line, hsm_process, kill_hard, signal, spawn, s
 pub use program::{Program, program, program_at, release, run_tests_under};
 pub use region::{Region, unused_address, unused_networks};
 pub use relay::CountingRelay;
+pub use scenario::{client, path_with, scenario, servers_python, servers_scenario};
 pub use scratch::Scratch;
-pub use servers::{servers_python, servers_script};
 pub use site::Site;
 pub use suites::{
     GoSuite, PythonSuite, conda, moto_server, newer_python_with, node_with, python_with,

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use cryptoki_sys::{CK_OBJECT_HANDLE, CK_SESSION_HANDLE, CKM_ECDSA, CKO_PRIVATE_KEY};
 
-use crate::{AcknowledgedKeys, Module, full};
+use crate::{AcknowledgedKeys, Module, full, wait_until};
 
 /// Threads that only use keys.
 const SIGNERS: usize = 4;
@@ -141,11 +141,9 @@ impl<'a> Load<'a> {
     pub fn everybody_goes_on(&self) {
         let now = || self.rounds.iter().map(|rounds| rounds.load(Ordering::Relaxed));
         let before: Vec<u64> = now().collect();
-        let deadline = Instant::now() + Duration::from_secs(120);
-        while now().zip(&before).any(|(now, &before)| now < before + 2) {
-            assert!(Instant::now() < deadline, "threads stand still: {before:?}");
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        wait_until(&format!("the threads go on from {before:?}"), || {
+            now().zip(&before).all(|(now, &before)| now >= before + 2)
+        });
     }
 
     fn pair(&self, label: &str) -> (CK_OBJECT_HANDLE, CK_OBJECT_HANDLE) {

@@ -1,7 +1,5 @@
 //! A network of the test's own, in which it can cut any HSM off from any other. Needs root.
 
-use std::process::Command;
-
 use crate::program;
 
 /// The network namespace of the thread that made it, and of what that thread starts.
@@ -90,8 +88,7 @@ impl Network {
     /// If `ss` does not run.
     #[must_use]
     pub fn has_listeners(&self) -> bool {
-        let output = Command::new("ss").arg("-Hltn").output().expect("ss");
-        !output.stdout.is_empty()
+        !program("ss").arg("-Hltn").ok().is_empty()
     }
 
     fn nft(&self, rule: &str) {

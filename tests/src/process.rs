@@ -4,6 +4,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::{program, wait_until};
+
 /// The process that serves an HSM's data folder, if one does.
 #[must_use]
 pub fn hsm_process(folder: &Path) -> Option<u32> {
@@ -67,8 +69,7 @@ pub fn kill_hard(process: u32) {
 /// # Panics
 /// If the process is not there.
 pub fn signal(process: u32, signal: &str) {
-    let sent = Command::new("kill").args([signal, &process.to_string()]).status();
-    assert!(sent.is_ok_and(|s| s.success()), "kill {signal} {process}");
+    program("kill").args([signal, &process.to_string()]).ok();
 }
 
 /// Asks a process to stop in order, and waits until it has.
@@ -80,13 +81,14 @@ pub fn stop(process: u32) {
 }
 
 fn end(process: u32, signal: &str) {
-    let sent = Command::new("kill").args([signal, &process.to_string()]).status();
-    assert!(sent.is_ok_and(|s| s.success()) || !alive(process), "kill {signal} {process}");
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while alive(process) {
-        assert!(Instant::now() < deadline, "{process} outlives kill {signal}");
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    let sent = program("kill").args([signal, &process.to_string()]).output();
+    assert!(sent.status.success() || !alive(process), "kill {signal} {process}");
+    let sent_at = Instant::now();
+    wait_until(&format!("{process} ends after kill {signal}"), || !alive(process));
+    assert!(
+        sent_at.elapsed() < Duration::from_secs(20),
+        "{process} is slow to end after kill {signal}"
+    );
 }
 
 /// Whether a process has a thread left. It shows as a zombie earlier, while other threads still keep its locks and ports.

@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use crate::Scratch;
 use crate::cache::package_manager_cache;
 
 /// Halves the processor time of a JVM that runs for seconds: it compiles quickly rather than well.
@@ -57,7 +58,7 @@ pub fn program(name: &str) -> Program {
     }
     // Its set-up costs four password hashes, so only the tests that need the gateway remove this.
     command.env("STRONGROOM_NO_KMS", "1");
-    Program { command, input: Vec::new() }
+    Program { command, input: Vec::new(), scratch: None }
 }
 
 /// A program by its path.
@@ -86,6 +87,7 @@ pub fn run_tests_under(wrapper: Program, tests: &[&str]) {
 pub struct Program {
     command: Command,
     input: Vec<u8>,
+    scratch: Option<Scratch>,
 }
 
 impl Program {
@@ -124,6 +126,22 @@ impl Program {
         self
     }
 
+    /// Runs in this directory, and removes it afterwards.
+    pub(crate) fn in_scratch(mut self, scratch: Scratch) -> Self {
+        self.command.current_dir(scratch.path());
+        self.scratch = Some(scratch);
+        self
+    }
+
+    /// A scenario's `$WORK_DIR`.
+    ///
+    /// # Panics
+    /// If this is not a [`scenario`](crate::scenario()).
+    #[must_use]
+    pub fn work_dir(&self) -> PathBuf {
+        self.scratch.as_ref().expect("a scenario").path().to_owned()
+    }
+
     /// Gives this on standard input.
     #[must_use]
     pub fn input(mut self, bytes: impl Into<Vec<u8>>) -> Self {
@@ -131,7 +149,7 @@ impl Program {
         self
     }
 
-    /// The command, for a test that runs it in its own way.
+    /// The command, for a test that runs it in its own way. A scenario loses its directory.
     #[must_use]
     pub fn into_command(self) -> Command {
         self.command
@@ -178,6 +196,18 @@ impl Program {
     /// As [`Program::ok`].
     pub fn text(self) -> String {
         String::from_utf8_lossy(&self.ok()).into_owned()
+    }
+
+    /// Runs a [`scenario`](crate::scenario()), expects it to reach `finish`, and prints its output.
+    ///
+    /// # Panics
+    /// If it fails or ends early.
+    pub fn passes(self) {
+        let script = Path::new(self.command.get_args().next().expect("a script"));
+        let last_line = format!("{}: done", script.file_stem().unwrap_or_default().display());
+        let output = self.text();
+        assert!(output.contains(&last_line), "{output}");
+        print!("{output}");
     }
 
     /// Runs to the end and expects failure; returns the program's output.

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::{Program, alone_in, kept, program, program_at};
+use crate::{Program, alone_in, client, kept, program, program_at};
 
 /// Every user can reach it, and it is built with optimisations that a Python from pyenv lacks.
 const SYSTEM_PYTHON: &str = "/usr/bin/python3";
@@ -228,7 +228,7 @@ impl PythonSuite {
     pub fn run(&self, start: impl FnOnce(&str) -> Program, skip: &str) -> usize {
         let mut suite = start(self.python.to_str().expect("a path"))
             .env("OPENSSL_PATH", "/usr/bin")
-            .env("PYTHONPATH", Path::new(env!("CARGO_MANIFEST_DIR")).join("clients"))
+            .env("PYTHONPATH", client(""))
             .dir(&self.folder)
             .args(["-m", "pytest", "-q", "-rs", "-p", "no:cacheprovider"])
             .args(self.options)

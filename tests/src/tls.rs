@@ -4,8 +4,8 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
+use crate::wait::poll;
 use crate::{Program, program, signal};
 
 /// A port of 127.0.0.1 that nobody listens on.
@@ -54,13 +54,14 @@ impl TlsServer {
         command.process_group(0);
         let child = command.stdin(Stdio::null()).stderr(output).spawn().expect("a server");
         let mut server = Self { child, port };
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            let output = || std::fs::read_to_string(log).unwrap_or_default();
+        let output = || std::fs::read_to_string(log).unwrap_or_default();
+        let listens = poll(|| {
+            let listens = TcpStream::connect(("127.0.0.1", port)).is_ok();
             let ended = server.child.try_wait().expect("a child");
-            assert!(ended.is_none() && Instant::now() < deadline, "{ended:?}: {}", output());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            assert!(listens || ended.is_none(), "{ended:?}: {}", output());
+            listens
+        });
+        assert!(listens, "{}", output());
         server
     }
 

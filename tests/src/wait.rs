@@ -15,18 +15,21 @@ pub fn wait_until(what: &str, condition: impl FnMut() -> bool) {
 }
 
 /// Whether a condition comes true in time. A check may start a program, so each pause is four times as long as the
-/// check before it, within limits.
+/// check before it, within limits. It is also at least a tenth of the time so far, up to 20 ms, so that a short wait ends
+/// on time.
 pub(crate) fn poll(mut condition: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + TIMEOUT;
+    let start = Instant::now();
     loop {
         let begin = Instant::now();
         if condition() {
             return true;
         }
-        if begin > deadline {
+        if begin > start + TIMEOUT {
             return false;
         }
         let pause = 4 * begin.elapsed();
-        std::thread::sleep(pause.clamp(Duration::from_millis(20), Duration::from_secs(1)));
+        let shortest =
+            (start.elapsed() / 10).clamp(Duration::from_millis(1), Duration::from_millis(20));
+        std::thread::sleep(pause.clamp(shortest, Duration::from_secs(1)));
     }
 }

@@ -4,10 +4,10 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use strongroom_tests::{
     Program, SO_PIN, Scratch, USER_PIN, hsm_process, pkcs11_engine, program, release, signal, stop,
+    wait_until,
 };
 
 /// Debian's user without rights: Apache serves as anybody but root.
@@ -122,10 +122,10 @@ fn apache_serves_tls_with_a_key_in_the_token_from_two_forked_workers() {
         .spawn()
         .expect("apache2");
     let log = || fs::read_to_string(host.file("error.log")).unwrap_or_default();
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_until("Apache listens", || {
+        assert!(server.try_wait().expect("a child").is_none(), "{}", log());
+        std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
     // Each is a full handshake, so a signature of the HSM's; s_time ends at the first that fails.
     let output = program("openssl")
         .args(["s_time", "-connect", &format!("127.0.0.1:{port}"), "-new", "-time", "4"])

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_tests::{Scratch, program, release, unused_address};
+use strongroom_tests::{Scratch, program, release, servers_scenario, unused_address};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -133,5 +133,5 @@ fn the_jar_loads_the_library_of_the_jvms_architecture() {
 #[test]
 #[ignore = "a long form that builds for two architectures: cargo xtask test --full --system"]
 fn arm64_passes_its_self_tests_signs_and_serves_in_a_cluster_with_x86_64() {
-    crate::servers::run_with("arm64", |script| script.env("PACKAGES", packages()));
+    servers_scenario("arm64").env("PACKAGES", packages()).passes();
 }

@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Child;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use strongroom_tests::{Program, Region, command_line, kill_hard, program, spawn, stop};
+use strongroom_tests::{
+    Program, Region, client, command_line, kill_hard, program, spawn, stop, wait_until,
+};
 
 /// The time-out for background work. It detects a failure and measures nothing.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 fn an_exported_log_proves_itself_and_shows_where_it_was_tampered_with() {
@@ -98,7 +98,7 @@ fn an_exported_log_proves_itself_and_shows_where_it_was_tampered_with() {
 
 /// The log in `file`, signed under a new certificate of customerCA.
 fn forged_log(region: &Region, file: &Path, name: &str, kind: &str) -> String {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/forge_audit.py");
+    let script = client("forge_audit.py");
     python().arg(script).arg(region.dir()).arg(file).args([name, kind]).text()
 }
 
@@ -219,11 +219,7 @@ fn what_a_lost_hsm_takes_with_it_is_missed() {
     fs::copy(&old, &kept).expect("a copy");
     let before = agreed(&region, &id);
     key(&region, "news");
-    let deadline = Instant::now() + TIMEOUT;
-    while agreed(&region, &id) <= before {
-        assert!(Instant::now() < deadline, "the head of {id} is never agreed on");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    wait_until(&format!("the head of {id} is agreed on"), || agreed(&region, &id) > before);
     kill_hard(region.process_of(lost));
     // Its log is what was exported before; the others' are new.
     let output = audit(&region, "export").fails();
@@ -337,17 +333,13 @@ fn export_keeps_the_only_copy_of_pruned_records() {
 fn a_program_is_told_why_its_hsm_refuses() {
     let region = Region::up("audit-told");
     let mut process = with_a_full_log(&region, 0);
-    let deadline = Instant::now() + TIMEOUT;
-    let refused = loop {
-        // The HSM looks at its log now and then.
-        let make = region.pkcs11_tool().args(["--keygen", "--key-type", "AES:32"]);
-        let made = make.output();
-        if !made.status.success() {
-            break made;
-        }
-        assert!(Instant::now() < deadline, "it goes on with a full log");
-    };
-    let output = String::from_utf8_lossy(&refused.stderr);
+    let mut output = String::new();
+    // The HSM looks at its log now and then.
+    wait_until("it refuses with a full log", || {
+        let made = region.pkcs11_tool().args(["--keygen", "--key-type", "AES:32"]).output();
+        output = String::from_utf8_lossy(&made.stderr).into_owned();
+        !made.status.success()
+    });
     assert!(output.contains("audit log is full") && output.contains("audit prune"), "{output}");
     let output = region.strongroom("status").arg("--ready").fails();
     assert!(output.contains("audit log is full"), "{output}");
@@ -370,11 +362,9 @@ fn with_a_full_log(region: &Region, hsm: usize) -> Child {
     let process = spawn(&limited);
     let id = region.id_of(hsm);
     region.wait_until("it is back", |hsms| hsms[hsm]["condition"] == "serving");
-    let deadline = Instant::now() + TIMEOUT;
-    while !status(region).iter().any(|one| one["hsm_id"] == id.as_str() && one["full"] == true) {
-        assert!(Instant::now() < deadline, "{id} never says that its log is full");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    wait_until(&format!("{id} reports a full log"), || {
+        status(region).iter().any(|one| one["hsm_id"] == id.as_str() && one["full"] == true)
+    });
     process
 }
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use cryptoki_sys::{CKA_ENCRYPT, CKA_VALUE_LEN, CKM_AES_ECB, CKM_AES_KEY_GEN};
 use strongroom_client::{Call as _, Client, Config};
 use strongroom_tests::{
-    ByHand, Region, Scratch, command_line, compile_module, program, program_at, release, stop,
-    wait_until,
+    ByHand, Region, Scratch, command_line, compile_module, program, program_at, release,
+    servers_scenario, stop, wait_until,
 };
 use strongroom_wire::limits::{FRAME_BYTES_MAX, PAGE_BYTES_MAX};
 use strongroom_wire::message::{Attribute, Encrypt, GenerateKey, Mechanism, Template};
@@ -70,9 +70,10 @@ fn server_archives_and_prunes_an_oversized_record_of_0_3_0() {
     let scratch = Scratch::new("released-programs");
     let Some(old) = released_program("0.3.0") else { return };
     let library = compile_module("hold_housekeeping", &scratch);
-    crate::servers::run_with("oversized", |script| {
-        script.env("RELEASED_PROGRAM", old).env("HOLD_LIBRARY", library)
-    });
+    servers_scenario("oversized")
+        .env("RELEASED_PROGRAM", old)
+        .env("HOLD_LIBRARY", library)
+        .passes();
 }
 
 /// Restarts the region's HSM with this program, and has its housekeeping find all uses at once.

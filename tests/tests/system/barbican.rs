@@ -1,8 +1,6 @@
 //! OpenStack Barbican's PKCS#11 plugin, set up as the manual says. Its KMIP store is in `kmip.rs`.
 
-use std::path::Path;
-
-use strongroom_tests::{Token, kept, on_every_token, python_with};
+use strongroom_tests::{Token, client, kept, on_every_token, path_with, python_with};
 
 const SECRET: &str = "correct horse battery staple";
 
@@ -14,12 +12,11 @@ on_every_token!(
 fn barbican_stores_and_reads_a_secret(token: &dyn Token) {
     // The KMIP test installs the same release, which takes a minute.
     let python = python_with(&kept("kmip-barbican"), &["barbican==23.0.0"]);
-    let programs = python.parent().expect("a folder");
-    let path = format!("{}:{}", programs.display(), std::env::var("PATH").expect("a PATH"));
+    let path = path_with(&[python]);
     // Barbican looks in the home directory before /etc/barbican.
     let home = token.scratch().path();
     token.scratch().write("barbican.conf", token.manual("ini", "[p11_crypto_plugin]"));
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/barbican_secret.py");
+    let script = client("barbican_secret.py");
     let shell = |commands: &str| {
         token.shell(commands).env("HOME", home).env("PATH", &path).env("SCRIPT", &script)
     };

@@ -4,11 +4,12 @@
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use cryptoki_sys::CKM_ECDSA;
 use serde_json::Value;
-use strongroom_tests::{Load, Region, command_line, kill_hard, logged_in, message, stop};
+use strongroom_tests::{
+    Load, Region, command_line, kill_hard, logged_in, message, stop, wait_until,
+};
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
@@ -80,11 +81,7 @@ fn start(command: &[String], folder: &Path, moved: &Path) -> Child {
 
 /// Waits until an HSM takes clients.
 fn listens(address: &str) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while TcpStream::connect((address, 2223)).is_err() {
-        assert!(Instant::now() < deadline, "the HSM does not listen");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_until("the HSM listens", || TcpStream::connect((address, 2223)).is_ok());
 }
 
 fn id_of(region: &Region, hsm: usize) -> String {

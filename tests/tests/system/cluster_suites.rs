@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use strongroom_tests::{
-    GoSuite, Program, PythonSuite, Region, StopAtEnd, kill_hard, pkcs11_engine, program,
+    GoSuite, Program, PythonSuite, Region, StopAtEnd, kill_hard, pkcs11_engine, program, wait_until,
 };
 
 /// The shortest pause between two kills.
@@ -197,13 +197,12 @@ impl Nginx {
             .stderr(std::fs::File::create(scratch.file("nginx.err")).expect("a log"))
             .spawn()
             .expect("nginx");
-        let server = Self { child, port };
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
+        let mut server = Self { child, port };
+        wait_until("nginx listens", || {
             let log = || std::fs::read_to_string(scratch.file("nginx.err")).unwrap_or_default();
-            assert!(Instant::now() < deadline, "nginx does not listen: {}", log());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            assert!(server.child.try_wait().expect("a child").is_none(), "{}", log());
+            std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
+        });
         server
     }
 }

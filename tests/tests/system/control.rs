@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use strongroom_tests::{
-    Program, Region, Scratch, alone_in, full, jars, kept, node_with, program, python_with, release,
-    unused_networks,
+    Program, Region, alone_in, client, full, jars, kept, node_with, program, program_at,
+    python_with, release, scenario, unused_networks,
 };
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
@@ -22,28 +22,15 @@ pub(crate) fn python_and(more: &[&str]) -> PathBuf {
     python_with(&kept("awscli-1.45.11"), &[&["awscli==1.45.11", "boto3==1.43.11"], more].concat())
 }
 
-/// The folder of these tests' clients.
-fn clients() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/control")
-}
-
-/// Runs one of them against a region of its own, in which it starts and ends control planes.
-fn run(name: &str) -> String {
-    run_with(name, |program| program)
-}
-
-/// The same, with extra settings for the program.
-fn run_with(name: &str, more: impl FnOnce(Program) -> Program) -> String {
-    let scratch = Scratch::new(name);
-    let first = COUNT.fetch_add(1, Ordering::Relaxed) % 16 * 16;
+/// A scenario with a region of its own, in which it starts and ends control planes.
+fn script(name: &str) -> Program {
+    let script = scenario(without_aws(program_at(python())), &format!("control/{name}"));
+    let (first, directory) = (COUNT.fetch_add(1, Ordering::Relaxed) % 16 * 16, script.work_dir());
     let subnets = unused_networks().map(|network| format!("{network}.{first}/28"));
-    more(without_aws(program(python().to_str().expect("a path"))))
-        .arg(clients().join(format!("{name}.py")))
-        .env("STRONGROOM", release().join("strongroom"))
-        .env("REGION_DIR", scratch.path())
+    script
+        .env("REGION_DIR", directory)
         .env("SUBNETS", subnets.join(","))
         .env("KEYS", if full() { "10000" } else { "200" })
-        .text()
 }
 
 /// The Go program in `sources`, built from the Go module proxy and kept under this name.
@@ -84,115 +71,114 @@ pub(crate) fn without_aws(program: Program) -> Program {
 
 #[test]
 fn boto3_finds_every_operation_and_each_error_that_it_declares_as_the_model_has_them() {
-    assert!(run("operations").contains("operations: all 18"));
+    script("operations").passes();
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn every_reader_takes_a_file_in_each_form_that_people_save() {
-    assert!(run("files").contains("files: done"));
+    script("files").passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn certificates_warn_before_they_expire_and_are_renewed_on_a_running_cluster() {
-    assert!(run("certificates").contains("certificates: done"));
+    script("certificates").passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn awss_cli_does_every_operation_and_tells_each_error_that_is_declared() {
-    assert!(run("cli").contains("cli: all 18"));
+    script("cli").passes();
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn a_cluster_outlives_its_control_plane_its_hsms_and_a_time_without_any() {
-    assert!(run("lifecycle").contains("lifecycle: done"));
+    script("lifecycle").passes();
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn the_operators_commands_work_on_a_control_plane_as_on_up_and_agree_with_the_api() {
-    assert!(run("commands").contains("commands: done"));
+    script("commands").passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn a_control_plane_that_ends_at_any_step_is_taken_over_by_the_next_one() {
-    assert!(run("kills").contains("kills: done"));
+    script("kills").passes();
 }
 
 #[test]
 fn where_the_owner_says_who_joins_an_hsm_waits_for_the_owners_word_on_its_host() {
-    assert!(run("owner").contains("owner: done"));
+    script("owner").passes();
 }
 
 #[test]
 #[ignore = "a long form that needs root for a network namespace: cargo xtask test --full --system"]
 fn hsms_on_other_machines_outlive_control_plane_and_agents_and_a_lost_one_is_replaced() {
-    assert!(run("hosts").contains("hosts: done"));
+    script("hosts").passes();
 }
 
 #[test]
 #[ignore = "needs root for a network namespace: cargo xtask test --full --system"]
 fn agents_and_control_planes_of_0_2_0_and_of_today_work_together() {
     let Some(old) = crate::released::released_program("0.2.0") else { return };
-    let output = run_with("released_hosts", |program| program.env("RELEASED", &old));
-    assert!(output.contains("released_hosts: done"));
+    script("released_hosts").env("RELEASED", &old).passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn each_alert_rule_fires_on_its_fault_alone_and_the_dashboards_queries_parse() {
-    assert!(run("monitoring").contains("monitoring: done"));
+    script("monitoring").passes();
 }
 
 #[test]
 #[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn a_cluster_of_two_networks_serves_ipv6_and_holds_what_its_type_says() {
-    assert!(run("networks").contains("networks: done"));
+    script("networks").passes();
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn awss_cli_finds_who_called_what_and_what_the_hsms_logged() {
-    assert!(run("records").contains("records: done"));
+    script("records").passes();
 }
 
 #[test]
 #[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn the_doctor_names_the_part_that_fails_and_no_other() {
-    assert!(run("doctor").contains("doctor: done"));
+    script("doctor").passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn a_backup_begins_another_cluster_whenever_the_control_plane_ends() {
-    assert!(run("backups").contains("backups: done"));
+    script("backups").passes();
 }
 
 #[test]
 fn failed_backups_and_deletions_cost_no_key_restart_or_majority() {
-    assert!(run("outages").contains("outages: done"));
+    script("outages").passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn backups_are_made_kept_and_shared_as_their_account_says() {
-    assert!(run("keeping").contains("keeping: done"));
+    script("keeping").passes();
 }
 
 #[test]
 fn a_backup_comes_to_another_region_once_and_is_restored_only_as_it_was_made() {
-    assert!(run("copies").contains("copies: done"));
+    script("copies").passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn backups_lie_in_s3_and_come_from_there_where_the_disk_has_lost_them() {
     let server = strongroom_tests::moto_server();
-    assert!(run_with("s3", |program| program.env("S3", &server)).contains("s3: done"));
+    script("s3").env("S3", &server).passes();
 }
 
 #[test]
@@ -203,7 +189,7 @@ fn the_same_tests_pass_with_the_state_in_postgresql() {
     } else {
         "operations"
     };
-    assert!(run_with("postgres", |program| program.env("ALSO", also)).contains("postgres: done"));
+    script("postgres").env("ALSO", also).passes();
 }
 
 #[test]
@@ -211,26 +197,24 @@ fn the_same_tests_pass_with_the_state_in_postgresql() {
 fn a_collector_is_told_what_is_measured() {
     let packages = ["opentelemetry-proto==1.46.2"];
     let python = python_with(&kept("opentelemetry-proto-1.46.2"), &packages);
-    assert!(
-        run_with("collector", |program| program.env("OTLP", &python)).contains("collector: done")
-    );
+    script("collector").env("OTLP", &python).passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn keys_and_users_go_to_a_cluster_that_was_restored_from_a_backup() {
-    assert!(run("clones").contains("clones: done"));
+    script("clones").passes();
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn clients_of_a_clone_and_its_original_never_use_the_other() {
-    assert!(run("clone_addresses").contains("clone_addresses: done"));
+    script("clone_addresses").passes();
 }
 
 #[test]
 fn two_of_three_people_and_a_copied_backup_bring_a_lost_region_back() {
-    assert!(run("disaster").contains("disaster: done"));
+    script("disaster").passes();
 }
 
 #[test]
@@ -253,7 +237,7 @@ fn awss_getting_started_guide_works_with_its_cli_on_a_region_of_up() {
     let folder = region.scratch.file("guide");
     std::fs::create_dir(&folder).expect("a folder");
     let output = without_aws(region.program("bash"))
-        .arg(clients().join("getting_started.sh"))
+        .arg(client("control/getting_started.sh"))
         .env("AWS", aws)
         .env("STRONGROOM", release().join("strongroom"))
         .env("SUBNETS", subnets(&region).join(" "))
@@ -268,7 +252,7 @@ fn awss_getting_started_guide_works_with_its_cli_on_a_region_of_up() {
 #[ignore = "a long form: cargo xtask test --full"]
 fn the_sdk_of_awss_terraform_provider_applies_plans_and_destroys() {
     let region = Region::up("go-sdk");
-    let built = go_program("aws-sdk-go-v2-cloudhsmv2-1.35.0", &clients().join("go"));
+    let built = go_program("aws-sdk-go-v2-cloudhsmv2-1.35.0", &client("control/go"));
     let output =
         without_aws(region.program(built.to_str().expect("a path"))).args(subnets(&region)).text();
     assert!(output.contains("applied, planned, destroyed\nmetrics in CBOR"), "{output}");
@@ -278,7 +262,7 @@ fn the_sdk_of_awss_terraform_provider_applies_plans_and_destroys() {
 #[ignore = "a long form that needs PHP installed: cargo xtask test --full --system"]
 fn an_sdk_for_php_finds_the_cluster() {
     let region = Region::up("php-sdk");
-    let output = without_aws(region.program("php")).arg(clients().join("php/calls.php")).text();
+    let output = without_aws(region.program("php")).arg(client("control/php/calls.php")).text();
     assert_eq!(output.trim(), region.variable("CLUSTER_ID"));
 }
 
@@ -294,18 +278,18 @@ fn the_sdks_for_javascript_and_java_make_find_and_delete_clusters() {
         &["@aws-sdk/client-cloudhsm-v2@3.332.0"],
     );
     let node = without_aws(region.program("node")).env("NODE_PATH", packages);
-    ended(node.arg(clients().join("js/life.js")));
+    ended(node.arg(client("control/js/life.js")));
 
     let packages = node_with(&kept("aws-sdk-js-2.1692.0"), &["aws-sdk@2.1692.0"]);
     let node = without_aws(region.program("node")).env("NODE_PATH", packages);
     let expected =
         format!("{} arn:aws:iam::111122223333:user/admin\n", region.variable("CLUSTER_ID"));
-    assert_eq!(node.arg(clients().join("js/version2.js")).text(), expected);
+    assert_eq!(node.arg(client("control/js/version2.js")).text(), expected);
 
-    let packages = jars("aws-sdk-java-cloudhsmv2-2.40.2", &clients().join("java/pom.xml"));
+    let packages = jars("aws-sdk-java-cloudhsmv2-2.40.2", &client("control/java/pom.xml"));
     let java = without_aws(region.program("java"));
     ended(
         java.args(["-cp", &format!("{}/*", packages.display())])
-            .arg(clients().join("java/Life.java")),
+            .arg(client("control/java/Life.java")),
     );
 }

@@ -3,10 +3,10 @@
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use strongroom_tests::{
-    AcknowledgedKeys, LocalToken, Module, USER_PIN, hsm_process, kill_hard, release,
+    AcknowledgedKeys, LocalToken, Module, USER_PIN, hsm_process, kill_hard, release, wait_until,
 };
 
 const KILLS: usize = 100;
@@ -75,20 +75,15 @@ fn work(worker: usize, module: &Module, told: &Mutex<AcknowledgedKeys>, stop: &A
 /// Waits until one more key is acknowledged.
 fn wait_for_a_key(told: &Mutex<AcknowledgedKeys>) {
     let made = || told.lock().expect("told").made.len();
-    let (before, deadline) = (made(), Instant::now() + Duration::from_secs(30));
-    while made() == before {
-        assert!(Instant::now() < deadline, "no key is made any more");
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    let before = made();
+    wait_until("another key is made", || made() != before);
 }
 
 fn wait_for_hsm(token: &LocalToken) -> u32 {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    loop {
-        if let Some(process) = hsm_process(&token.dir()) {
-            return process;
-        }
-        assert!(Instant::now() < deadline, "no HSM comes back");
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    let mut process = None;
+    wait_until("an HSM comes back", || {
+        process = hsm_process(&token.dir());
+        process.is_some()
+    });
+    process.expect("an HSM")
 }

@@ -1,6 +1,6 @@
 //! The build on the validated module.
 
-use strongroom_tests::{Program, Scratch, program, release};
+use strongroom_tests::{Program, program, release};
 
 /// Tests of the crate `crypto` that need ML-DSA, ML-KEM keys or AES-CCM throughout.
 const LEFT_OUT: [&str; 6] = [
@@ -26,7 +26,7 @@ fn only_the_fips_build_compiles_the_fips_module() {
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn the_fips_build_gives_the_known_answers_and_serves_as_its_page_says() {
     cargo("xtask build --fips").ok();
-    crate::manual::pages(&Scratch::new("pages")).arg("fips").ok();
+    crate::manual::pages().arg("fips").ok();
     cargo("test --release --target-dir target/fips -p strongroom -p strongroom-crypto")
         .args(["--features", "strongroom/fips", "--lib", "--test", "crypto", "--"])
         .arg("--include-ignored")

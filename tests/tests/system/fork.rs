@@ -8,9 +8,8 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
 
-use strongroom_tests::{LocalToken, Program, Region, USER_PIN, compile};
+use strongroom_tests::{LocalToken, Program, Region, USER_PIN, compile, wait_until};
 
 /// Connections of a parent with five threads, and a few to spare. More would be its children's.
 const CONNECTIONS_MAX: usize = 10;
@@ -88,7 +87,7 @@ fn churn(program: Program, connections: &dyn Fn() -> usize) {
     if settled.starts_with("settled") {
         let own = sockets(&child);
         assert!((1..=CONNECTIONS_MAX).contains(&own), "the parent has {own} connections");
-        wait_until(connections, own);
+        wait_for_connections(connections, own);
     }
     // Closing its input tells it to end.
     drop(child.stdin.take());
@@ -98,7 +97,7 @@ fn churn(program: Program, connections: &dyn Fn() -> usize) {
     let status = child.wait().expect("fork churn ends");
     let is_clean = output.lines().all(is_harmless);
     assert!(status.success() && is_clean, "seed {seed}: {status}\n{settled}{output}");
-    wait_until(connections, 0);
+    wait_for_connections(connections, 0);
 }
 
 /// Expects success, and that no connection broke.
@@ -120,16 +119,8 @@ fn is_harmless(line: &str) -> bool {
 }
 
 /// The HSM learns of a closed connection a moment later.
-fn wait_until(connections: &dyn Fn() -> usize, wanted: usize) {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
-        let there = connections();
-        if there == wanted {
-            return;
-        }
-        assert!(Instant::now() < deadline, "the HSM has {there} connections, not {wanted}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+fn wait_for_connections(connections: &dyn Fn() -> usize, wanted: usize) {
+    wait_until(&format!("the HSM has {wanted} connections"), || connections() == wanted);
 }
 
 /// Sockets that a process holds.

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_tests::{LocalToken, Program, SO_PIN, USER_PIN, program, release};
+use strongroom_tests::{LocalToken, Program, SO_PIN, USER_PIN, program, release, wait_until};
 
 fn module() -> PathBuf {
     release().join("libstrongroom_pkcs11.so")
@@ -101,9 +101,7 @@ fn a_program_signs_through_p11_kits_server_in_another_process() {
         .spawn()
         .expect("p11-kit server");
     let _server = KillOnDrop(server);
-    while !socket.exists() {
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    }
+    wait_until("p11-kit listens", || socket.exists());
     let client = ["x86_64-linux-gnu", "aarch64-linux-gnu"]
         .map(|machine| Path::new("/usr/lib").join(machine).join("pkcs11/p11-kit-client.so"))
         .into_iter()

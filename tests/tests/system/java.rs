@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_tests::{LocalToken, Program, Region, Token, jars, program};
+use strongroom_tests::{LocalToken, Program, Region, Token, client, jars, program};
 
 use crate::code_signing::smallest_program;
 
@@ -181,7 +181,7 @@ impl<T: Token> Java<T> {
 }
 
 pub(crate) fn jsign_jar() -> PathBuf {
-    let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/jsign/pom.xml");
+    let pom = client("jsign/pom.xml");
     jars("jsign-7.1", &pom).join("jsign-7.1.jar")
 }
 

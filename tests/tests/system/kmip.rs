@@ -1,21 +1,16 @@
 //! The KMIP gateway with real clients, and with imitations of those that can't run here. The scripts are in `clients/kmip`.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::Value;
 use strongroom_tests::{
-    ByHand, Program, Region, Scratch, conda, free_port, full, kept, program, python_with, release,
-    unused_address,
+    ByHand, Program, Region, client, conda, free_port, full, kept, path_with, program, python_with,
+    release, scenario, servers_python, unused_address,
 };
 
 use crate::released::released_program;
-use crate::servers::python;
 
 const PYKMIP: &str = "pykmip==0.11.0";
-
-fn clients() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/kmip")
-}
 
 fn with_gateway(mut region: Region) -> Region {
     region.start_with_kmip();
@@ -23,17 +18,12 @@ fn with_gateway(mut region: Region) -> Region {
 }
 
 fn script_with(python: &Path, region: &Region, name: &str) -> Program {
-    let path = format!("{}:{}", release().display(), std::env::var("PATH").unwrap());
-    region
-        .program(python.to_str().unwrap())
-        .env("PATH", path)
-        .env("PYTHONPATH", clients().parent().unwrap())
-        .dir(region.scratch.path())
-        .arg(clients().join(name))
+    scenario(region.program(python.to_str().unwrap()), &format!("kmip/{name}"))
+        .env("PATH", path_with(&[release().join("strongroom")]))
 }
 
 fn script(region: &Region, name: &str) -> Program {
-    script_with(&python(), region, name)
+    script_with(&servers_python(), region, name)
 }
 
 fn free_address() -> String {
@@ -42,44 +32,44 @@ fn free_address() -> String {
 
 #[test]
 fn pykmip_works_in_every_version_on_three_hsms() {
-    script(&with_gateway(Region::cluster("kmip-pykmip", 3)), "with_pykmip.py").ok();
+    script(&with_gateway(Region::cluster("kmip-pykmip", 3)), "with_pykmip").passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn sequences_of_imitated_clients_work() {
-    script(&with_gateway(Region::up("kmip-sequences")), "sequences.py").ok();
+    script(&with_gateway(Region::up("kmip-sequences")), "sequences").passes();
 }
 
 #[test]
 fn recorded_requests_of_real_libraries_work() {
-    script(&with_gateway(Region::up("kmip-recorded")), "recorded.py").ok();
+    script(&with_gateway(Region::up("kmip-recorded")), "recorded").passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn products_get_their_settings_and_defaults() {
-    script(&with_gateway(Region::up("kmip-products")), "products.py").ok();
+    script(&with_gateway(Region::up("kmip-products")), "products").passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn certificates_opaque_objects_and_derived_keys_work() {
-    script(&with_gateway(Region::up("kmip-object-types")), "object_types.py").ok();
+    script(&with_gateway(Region::up("kmip-object-types")), "object_types").passes();
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn appliances_connect_and_refusals_are_logged() {
-    script(&with_gateway(Region::up("kmip-appliances")), "appliances.py")
+    script(&with_gateway(Region::up("kmip-appliances")), "appliances")
         .arg(unused_address())
-        .ok();
+        .passes();
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn idle_connection_of_a_client_stays_open() {
-    script(&with_gateway(Region::up("kmip-idle")), "idle.py").ok();
+    script(&with_gateway(Region::up("kmip-idle")), "idle").passes();
 }
 
 #[test]
@@ -87,20 +77,20 @@ fn idle_connection_of_a_client_stays_open() {
 fn pykmips_integration_tests_pass() {
     let python = python_with(&kept("kmip-suite"), &[PYKMIP, "pytest==9.2.0", "testtools==2.9.2"]);
     let region = with_gateway(Region::up("kmip-suite"));
-    script_with(&python, &region, "pykmip_suite.py")
+    script_with(&python, &region, "pykmip_suite")
         .env("PIP", strongroom_tests::shared_pip())
-        .ok();
+        .passes();
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn groups_rights_states_and_limits_hold() {
-    script(&with_gateway(Region::up("kmip-guards")), "guards.py").arg(free_address()).ok();
+    script(&with_gateway(Region::up("kmip-guards")), "guards").arg(free_address()).passes();
 }
 
 #[test]
 fn fips_mode_takes_no_iv_from_a_client() {
-    script(&with_gateway(Region::in_fips_mode("kmip-fips")), "fips.py").ok();
+    script(&with_gateway(Region::in_fips_mode("kmip-fips")), "fips").passes();
 }
 
 #[test]
@@ -113,8 +103,7 @@ fn oasis_mandatory_cases_pass() {
         .ok();
     let module: Value = serde_json::from_slice(&module).unwrap();
     let cases = Path::new(module["Dir"].as_str().unwrap()).join("kmiptest/testdata/v1.4");
-    let output = script(&region, "oasis.py").arg(cases).text();
-    assert!(output.contains("53 of 54 cases pass"), "{output}");
+    script(&region, "oasis").arg(cases).passes();
 }
 
 #[test]
@@ -122,16 +111,13 @@ fn oasis_mandatory_cases_pass() {
 fn no_acknowledged_key_is_lost_when_gateways_and_hsms_are_killed() {
     let region = with_gateway(Region::cluster("kmip-kills", 3));
     let rounds = if full() { "20" } else { "2" };
-    print!(
-        "{}",
-        script(&region, "kills.py").args([&free_address(), &free_address(), rounds]).text()
-    );
+    script(&region, "kills").args([&free_address(), &free_address(), rounds]).passes();
 }
 
 #[test]
 #[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_commands_of_its_page_work() {
-    crate::manual::pages_with(&python(), &Scratch::new("pages")).arg("kmip").ok();
+    crate::manual::pages_with(&servers_python()).arg("kmip").ok();
 }
 
 fn takes_tls_1_2(address: &str) -> bool {
@@ -182,7 +168,7 @@ fn mongodb_encrypts_fields_in_both_modes() {
         .arg(&data);
     let _server =
         ByHand(server.arg("--logpath").arg(data.join("log")).into_command().spawn().unwrap());
-    script_with(&python, &region, "mongodb.py").arg(port).ok();
+    script_with(&python, &region, "mongodb").arg(port).passes();
 }
 
 #[test]
@@ -193,23 +179,23 @@ fn openbaos_seal_wraps_with_aes_and_rsa() {
     program("go")
         .args(["build", "-buildvcs=false", "-o"])
         .arg(&seal)
-        .dir(&clients().join("openbao"))
+        .dir(&client("kmip/openbao"))
         .ok();
-    script(&region, "with_openbao.py").arg(seal).ok();
+    script(&region, "with_openbao").arg(seal).passes();
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn barbicans_store_keeps_keys_pairs_and_passphrases() {
     let python = python_with(&kept("kmip-barbican"), &[PYKMIP, "barbican==23.0.0"]);
-    script_with(&python, &with_gateway(Region::up("kmip-barbican")), "with_barbican.py").ok();
+    script_with(&python, &with_gateway(Region::up("kmip-barbican")), "with_barbican").passes();
 }
 
 #[test]
 #[ignore = "a long form that needs root to install Ceph: cargo xtask test --full --system"]
 fn cephs_gateway_encrypts_an_object() {
     let python = python_with(&kept("kmip-ceph"), &[PYKMIP, "boto3==1.43.11"]);
-    script_with(&python, &with_gateway(Region::up("kmip-ceph")), "ceph.py")
+    script_with(&python, &with_gateway(Region::up("kmip-ceph")), "ceph")
         .arg(unused_address())
-        .ok();
+        .passes();
 }

@@ -1,11 +1,10 @@
-//! The KMS gateway, driven by AWS's clients, gRPC's and the manual's. The tests are in `tests/clients/kms`.
+//! The KMS gateway, driven by AWS's clients, gRPC's and the manual's. The scenarios are in `tests/clients/kms`.
 
-use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use strongroom_tests::{
-    ByHand, LocalToken, Program, Region, Scratch, USER_PIN, conda, free_port, jars, kept,
-    moto_server, program, python_with, release,
+    ByHand, LocalToken, Program, Region, USER_PIN, client, conda, free_port, jars, kept,
+    moto_server, path_with, program, python_with, release, scenario,
 };
 
 use crate::control::{python_and, without_aws};
@@ -16,89 +15,79 @@ pub(crate) const PAGES: [&str; 6] =
     ["kms", "envelope", "xks", "kms-clients", "kms-kubernetes", "kms-emulator"];
 
 const ENCRYPTION_SDK: &str = "aws-encryption-sdk==4.0.7";
-const PACKAGES: [&str; 6] = [
-    "boto3==1.45.8",
-    "pytest==9.2.0",
-    "cryptography==50.0.2",
-    ENCRYPTION_SDK,
-    "six==1.17.0",
-    "PyJWT==2.15.1",
-];
+const PACKAGES: [&str; 5] =
+    ["boto3==1.45.8", "cryptography==50.0.2", ENCRYPTION_SDK, "six==1.17.0", "PyJWT==2.15.1"];
 const NEED_LARGE_PACKAGES: [&str; 2] = ["kubernetes", "multi_region"];
-
-/// Part of the name of the one test in `test_gateways.py` that needs root.
-const READS_MEMORY: &str = "nothing_keeps_a_plaintext";
 
 #[test]
 fn boto3_finds_every_operation_and_algorithm_as_at_aws() {
-    pytest(&Region::with_kms("kms", 1), &["cryptography", "management", "policies"]);
+    run(&Region::with_kms("kms", 1), &["cryptography", "management", "policies"]);
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn a_cluster_in_fips_mode_serves_all_that_the_mode_allows() {
-    pytest(&Region::with_kms_in_fips_mode("kms-fips"), &["fips"]);
+    run(&Region::with_kms_in_fips_mode("kms-fips"), &["fips"]);
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn a_kms_emulator_takes_any_credentials_and_a_seed_file() {
-    pytest(&Region::kms_emulator("kms-emulator"), &["emulator", "emulator_compatibility"]);
+    run(&Region::kms_emulator("kms-emulator"), &["emulator", "emulator_compatibility"]);
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn boto3_assumes_a_kms_role_with_a_web_identity() {
-    pytest(&Region::with_kms("kms-roles", 1), &["roles"]);
+    run(&Region::with_kms("kms-roles", 1), &["roles"]);
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn pyjwt_tokens_log_in_by_each_algorithm_and_by_subject_pattern() {
-    pytest(&Region::with_kms("kms-tokens", 1), &["tokens"]);
+    run(&Region::with_kms("kms-tokens", 1), &["tokens"]);
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn no_other_region_acts_as_a_kms_emulator() {
     let options = &["--region", "eu-west-3", "--account", "444455556666"];
-    pytest(&Region::with_kms_and("kms-no-emulator", options), &["no_emulator"]);
+    run(&Region::with_kms_and("kms-no-emulator", options), &["no_emulator"]);
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn gateways_work_side_by_side_while_they_and_an_hsm_are_killed() {
-    let region = Region::with_kms("gateways", 3);
-    pytest_matching(&region, &["gateways"], &format!("not {READS_MEMORY}"));
+    run(&Region::with_kms("gateways", 3), &["gateways"]);
 }
 
 #[test]
 #[ignore = "needs root to read the gateway's memory: cargo xtask test --system"]
 fn a_gateway_records_each_use_and_keeps_no_plaintext() {
-    pytest_matching(&Region::with_kms("gateway-memory", 3), &["gateways"], READS_MEMORY);
+    run(&Region::with_kms("gateway-memory", 3), &["gateway_memory"]);
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn kubernetes_and_awss_kms_are_served_while_hsms_are_killed() {
-    pytest(&Region::with_kms("xks", 3), &["kubernetes", "xks"]);
+    run(&Region::with_kms("xks", 3), &["kubernetes", "xks"]);
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn accounts_outlast_restores_and_months_without_a_gateway() {
-    pytest(&Region::with_kms("accounts", 1), &["operating"]);
+    run(&Region::with_kms("accounts", 1), &["operating"]);
 }
 
 #[test]
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn an_emulator_has_multi_region_keys_and_aws_managed_keys() {
-    pytest(&Region::kms_emulator("multi-region"), &["multi_region"]);
+    run(&Region::kms_emulator("multi-region"), &["multi_region"]);
 }
 
 #[test]
 fn no_key_is_destroyed_by_a_wrong_clock_or_a_restored_order() {
-    pytest(&Region::with_kms("kms-clocks", 3), &["clocks"]);
+    run(&Region::with_kms("kms-clocks", 3), &["clocks"]);
 }
 
 #[test]
@@ -122,7 +111,7 @@ fn a_gateway_on_a_local_token_has_every_algorithm() {
         .env("AWS_DEFAULT_REGION", "sr-central-1")
         .env("AWS_ACCESS_KEY_ID", key["AccessKeyId"].as_str().expect("an id"))
         .env("AWS_SECRET_ACCESS_KEY", key["SecretAccessKey"].as_str().expect("a secret"));
-    run_pytest(python, &["cryptography"]);
+    script(python, "cryptography").passes();
 }
 
 #[test]
@@ -130,7 +119,7 @@ fn a_gateway_on_a_local_token_has_every_algorithm() {
 fn the_commands_of_the_pages_on_kms_work() {
     // The pages' Python needs the Encryption SDK.
     python_and(&[ENCRYPTION_SDK]);
-    pages(&Scratch::new("pages")).args(&PAGES[..3]).env("PATH", path_with(&[moto_server()])).ok();
+    pages().args(&PAGES[..3]).env("PATH", path_with(&[moto_server()])).ok();
 }
 
 #[test]
@@ -145,38 +134,28 @@ fn sops_cosign_terraform_java_and_kubernetes_work_as_the_manual_says() {
         "terraform",
     ];
     let programs = conda("kms-clients", &packages);
-    pages(&Scratch::new("pages"))
+    pages()
         .args(&PAGES[3..])
         .env("PATH", path_with(&[moto_server(), programs.join("bin/sops")]))
         .env("PROVIDERS", providers())
-        .env("JARS", jars("s3-encryption-client-4.0.0", &clients().join("pom.xml")))
+        .env("JARS", jars("s3-encryption-client-4.0.0", &client("kms/pom.xml")))
         .ok();
 }
 
-fn pytest(region: &Region, names: &[&str]) {
+/// Runs these scenarios, one after the other.
+fn run(region: &Region, names: &[&str]) {
     let is_large = names.iter().any(|name| NEED_LARGE_PACKAGES.contains(name));
     let python = if is_large { python_with_large_packages() } else { python() };
-    run_pytest(region.program(python.to_str().expect("a path")), names);
+    for name in names {
+        script(region.program(python.to_str().expect("a path")), name).passes();
+    }
 }
 
-fn pytest_matching(region: &Region, names: &[&str], expression: &str) {
-    let python = region.program(python().to_str().expect("a path"));
-    run_pytest(python.env("PYTEST_ADDOPTS", format!("-k '{expression}'")), names);
-}
-
-fn run_pytest(python_program: Program, names: &[&str]) {
-    let scratch = Scratch::new("pytest");
-    without_aws(python_program)
+fn script(python: Program, name: &str) -> Program {
+    let programs = [release().join("strongroom"), python_and(&[]).with_file_name("aws")];
+    scenario(without_aws(python), &format!("kms/test_{name}"))
         .without("STRONGROOM_NO_KMS")
-        .env(
-            "PATH",
-            path_with(&[release().join("strongroom"), python_and(&[]).with_file_name("aws")]),
-        )
-        .env("PYTHONPATH", clients().parent().expect("tests/clients"))
-        .dir(scratch.path())
-        .args(["-m", "pytest", "-xq", "--tb=short", "-p", "no:cacheprovider"])
-        .args(names.iter().map(|name| clients().join(format!("test_{name}.py"))))
-        .ok();
+        .env("PATH", path_with(&programs))
 }
 
 /// Its botocore is newer than that of the other tests: older models of KMS lack ML-KEM.
@@ -189,15 +168,4 @@ fn python_with_large_packages() -> PathBuf {
     let large =
         ["aws-cryptographic-material-providers==1.11.3", "grpcio==1.86.1", "protobuf==7.37.1"];
     python_with(&kept("kms-large-1.45.8"), &[PACKAGES.as_slice(), &large].concat())
-}
-
-/// `PATH` with the folders of these programs first.
-pub(crate) fn path_with(programs: &[PathBuf]) -> OsString {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = programs.iter().filter_map(|program| program.parent()).map(Path::to_owned);
-    std::env::join_paths(folders.chain(std::env::split_paths(&path))).expect("folders")
-}
-
-fn clients() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/kms")
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use strongroom_tests::{Region, Scratch, jars, kept, node_with, servers_script};
+use strongroom_tests::{Region, client, jars, kept, node_with, servers_scenario};
 
 use crate::control::go_program;
 
@@ -47,15 +47,13 @@ fn env_chart_and_pages_name_the_same_role_variables() {
 #[test]
 #[ignore = "a long form that needs root for a network namespace: cargo xtask test --full --system"]
 fn four_sdks_assume_a_role_with_the_printed_settings() {
-    let (scratch, sources) =
-        (Scratch::new("role-sdks"), repository().join("tests/clients/kms/sdks"));
+    let sources = client("kms/sdks");
     let modules = node_with(&kept("aws-sdk-js-kms-3.1178.0"), &["@aws-sdk/client-kms@3.1178.0"]);
-    let output = servers_script("kms_role_sdks", &scratch)
+    servers_scenario("kms_role_sdks")
         .env("GO_PROGRAM", go_program("aws-sdk-go-v2-kms-1.63.0", &sources))
         .env("NODE_PATH", modules)
         .env("JARS", jars("aws-sdk-java-kms-2.59.7", &sources.join("pom.xml")))
-        .text();
-    assert!(output.contains("kms_role_sdks: done"), "{output}");
+        .passes();
 }
 
 fn repository() -> PathBuf {

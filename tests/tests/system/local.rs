@@ -106,11 +106,10 @@ fn an_hsm_that_nobody_uses_ends_and_is_started_again() {
         .ok();
     let socket = token.dir().join("hsm.sock");
     assert!(socket.exists());
-    let deadline = Instant::now() + TIMEOUT;
-    while hsm_process(&token.dir()).is_some() {
-        assert!(Instant::now() < deadline, "it does not end");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    // Sooner than after the default of a minute.
+    let started = Instant::now();
+    wait_until("it ends", || hsm_process(&token.dir()).is_none());
+    assert!(started.elapsed() < TIMEOUT, "it ignores --idle-seconds");
     assert!(!socket.exists(), "it takes its socket away");
     assert_eq!(public_key(&token), public);
 }

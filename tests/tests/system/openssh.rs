@@ -3,9 +3,8 @@
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
 
-use strongroom_tests::{Region, Token, on_every_token, program};
+use strongroom_tests::{Region, Token, on_every_token, program, wait_until};
 
 /// Answers every prompt with the PIN.
 fn askpass(token: &dyn Token) -> std::path::PathBuf {
@@ -55,11 +54,7 @@ impl Sshd {
             .spawn()
             .expect("sshd");
         let sshd = Self { child, port };
-        let deadline = Instant::now() + Duration::from_secs(20);
-        while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
-            assert!(Instant::now() < deadline, "sshd does not listen");
-            std::thread::yield_now();
-        }
+        wait_until("sshd listens", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
         sshd
     }
 }

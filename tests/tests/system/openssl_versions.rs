@@ -1,6 +1,8 @@
 //! The provider on versions of OpenSSL with and without ML-DSA.
 
-use strongroom_tests::{Region, Token as _, conda, program, provider_configuration, release};
+use strongroom_tests::{
+    Region, Token as _, conda, path_with, program, provider_configuration, release, scenario,
+};
 
 #[test]
 fn ml_dsa_signs_or_names_the_openssl_that_it_needs() {
@@ -39,14 +41,9 @@ fn every_key_type_works_on_openssl_4_0() {
 fn check_every_key_type(version: &str) {
     let prefix = conda(&format!("openssl-{version}"), &[&format!("openssl={version}")]);
     let region = Region::up("ossl-versions");
-    let path = std::env::var("PATH").expect("a path");
-    let output = region
-        .program("python3")
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/clients/openssl_versions.py"))
+    scenario(region.program("python3"), "openssl_versions")
         .arg(prefix)
-        .env("PATH", format!("{}:{path}", release().display()))
+        .env("PATH", path_with(&[release().join("strongroom")]))
         .env("OPENSSL_CONF", provider_configuration(region.scratch.path()))
-        .dir(region.scratch.path())
-        .text();
-    assert!(output.contains("openssl_versions: done"), "{output}");
+        .passes();
 }

@@ -2,22 +2,21 @@
 
 use std::path::Path;
 
-use strongroom_tests::{Scratch, program_at, release};
+use strongroom_tests::{program_at, release, scenario, servers_python};
 
 use crate::released::{LAST_RELEASE, released_program};
-use crate::servers::python;
 
 fn run(options: &str) {
-    let scratch = Scratch::new("operator");
     let Some(released) = released_program(LAST_RELEASE) else { return };
-    let output = program_at(&python())
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/operator/run.py"))
+    let script = scenario(program_at(&servers_python()), "operator/run");
+    let directory = script.work_dir();
+    let output = script
         .args(options.split(' '))
         .arg("--programs")
         .arg(release())
         .arg("--released")
         .arg(Path::new(&released).parent().expect("a folder"))
-        .env("TMPDIR", scratch.path())
+        .env("TMPDIR", directory)
         .text();
     println!("{output}");
 }

@@ -1,12 +1,11 @@
 //! The Debian package and the archive, as somebody gets them: unpacked, installed, used.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use strongroom_tests::{
-    LocalToken, Network, Program, Scratch, debian_file, kept, message, program, python_with,
-    release, unused_address,
+    LocalToken, Network, Program, Scratch, debian_file, kept, message, program, program_at,
+    python_with, release, scenario, servers_scenario, unused_address, wait_until,
 };
 
 /// The end of the container image's name.
@@ -140,8 +139,7 @@ fn package_and_archive_carry_the_site() {
 #[test]
 #[ignore = "a long form that needs root for a network namespace: cargo xtask test --full --system"]
 fn packaged_site_works_in_a_browser_without_a_network() {
-    let scratch = Scratch::new("site");
-    crate::console::browser_script("manual_site.py", &scratch).env("PACKAGE", made(".deb")).ok();
+    crate::console::script("manual_site").env("PACKAGE", made(".deb")).passes();
 }
 
 #[test]
@@ -162,11 +160,10 @@ fn each_package_has_an_sbom_that_agrees_with_cargo_lock() {
         &["cyclonedx-python-lib==11.12.0", "jsonschema==4.26.0"],
     );
     let check = |built: &str, sboms: &[&str]| {
-        program(python.to_str().expect("a path"))
-            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/sbom.py"))
+        scenario(program_at(&python), "sbom")
             .arg(release().join(built))
             .args(sboms.iter().map(|name| scratch.file(name)))
-            .ok()
+            .passes();
     };
     check("strongroom", &["deb", "archive", "image"]);
     check("cloudhsm.so", &["layer/share/doc/strongroom/sbom.cdx.json"]);
@@ -175,8 +172,7 @@ fn each_package_has_an_sbom_that_agrees_with_cargo_lock() {
 #[test]
 #[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn functions_on_the_lambda_layer_sign_after_their_start_and_after_their_connections_died() {
-    program("python3")
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/lambda/run.py"))
+    scenario(program("python3"), "lambda/run")
         .args([release().join("strongroom"), made(LAYER)])
         .arg("1")
         .ok();
@@ -185,26 +181,26 @@ fn functions_on_the_lambda_layer_sign_after_their_start_and_after_their_connecti
 #[test]
 #[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_commands_of_the_page_on_installing_work() {
-    crate::manual::pages(&Scratch::new("pages")).arg("install").ok();
+    crate::manual::pages().arg("install").ok();
 }
 
 #[test]
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn production_page_takes_three_machines_from_empty_to_a_restore() {
-    crate::servers::run_with("production", |script| script.env("PACKAGE", made(".deb")));
+    servers_scenario("production").env("PACKAGE", made(".deb")).passes();
 }
 
 #[test]
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn the_image_runs_in_podman() {
-    crate::manual::pages(&Scratch::new("pages")).arg("containers").ok();
+    crate::manual::pages().arg("containers").ok();
 }
 
 #[test]
 #[ignore = "a long form that needs micromamba, and root for namespaces: cargo xtask test --full --system"]
 fn compose_makes_a_cluster_of_three_servers_once() {
     let compose = strongroom_tests::conda("docker-compose", &["docker-compose"]);
-    crate::manual::pages(&Scratch::new("pages"))
+    crate::manual::pages()
         .arg("containers")
         .env("COMPOSE", compose.join("bin/docker-compose"))
         .ok();
@@ -213,9 +209,10 @@ fn compose_makes_a_cluster_of_three_servers_once() {
 #[test]
 #[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_image_runs_a_server_on_a_group_volume_and_verifies_s3() {
-    crate::containers::run_with("server", |script| {
-        script.env("IMAGE", made(IMAGE)).env("S3", strongroom_tests::moto_server())
-    });
+    crate::containers::script("server")
+        .env("IMAGE", made(IMAGE))
+        .env("S3", strongroom_tests::moto_server())
+        .passes();
 }
 
 /// One file is the product: copied alone, or made by `cargo install`, it has no libraries beside it.
@@ -308,11 +305,10 @@ fn the_image_is_a_region_with_known_users_for_programs_outside() {
     let mut region = enter(&words(&config["Entrypoint"])).into_command();
     let mut region = region.spawn().expect("the entry point");
     let health = words(&config["Healthcheck"]["Test"]);
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !enter(&health[1..]).output().status.success() {
-        assert!(Instant::now() < deadline && region.try_wait().expect("a child").is_none());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait_until("the health check passes", || {
+        assert!(region.try_wait().expect("a child").is_none(), "the entry point has ended");
+        enter(&health[1..]).output().status.success()
+    });
 
     // A program outside knows the published port, the owner's certificate, and the password of all tests.
     let client = scratch.file("client");

@@ -2,10 +2,10 @@
 
 use std::net::TcpStream;
 use std::process::Stdio;
-use std::time::Duration;
 
 use strongroom_tests::{
     ByHand, Region, compile_module, debian_file, free_port, moto_server, program, program_at,
+    wait_until,
 };
 
 #[test]
@@ -68,10 +68,10 @@ fn s3_over_https_takes_key_endpoint_and_ca_from_a_profile() {
         .dir(scratch.path());
     let server = server.into_command().stdout(Stdio::null()).stderr(Stdio::null()).spawn();
     let mut server = ByHand(server.expect("moto"));
-    while TcpStream::connect(("127.0.0.1", port)).is_err() {
+    wait_until("moto listens", || {
         assert!(server.0.try_wait().expect("its state").is_none(), "moto has ended");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
     let endpoint = format!("https://127.0.0.1:{port}");
     let curl = || {
         let curl = program("curl").args(["-sSf", "--noproxy", "*", "--cacert", "ca.crt"]);

@@ -1,10 +1,10 @@
 //! kill -9 of a region's HSM while applications sign over TLS, and `strongroom up`: no call fails.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cryptoki_sys::{CK_OBJECT_HANDLE, CKM_ECDSA};
-use strongroom_tests::{Module, Region, StopAtEnd, kill_hard, logged_in};
+use strongroom_tests::{Module, Region, StopAtEnd, kill_hard, logged_in, wait_until};
 
 const THREADS: usize = 8;
 const KILLS: usize = 3;
@@ -82,9 +82,7 @@ fn work(module: &Module, keys: Keys, done: &AtomicU64, stop: &AtomicBool) {
 fn all_go_on(rounds: &[AtomicU64]) {
     let now = || rounds.iter().map(|done| done.load(Ordering::Relaxed));
     let before: Vec<u64> = now().collect();
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while now().zip(&before).any(|(now, &before)| now < before + 2) {
-        assert!(Instant::now() < deadline, "threads stand still: {before:?}");
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    wait_until(&format!("the threads go on from {before:?}"), || {
+        now().zip(&before).all(|(now, &before)| now >= before + 2)
+    });
 }

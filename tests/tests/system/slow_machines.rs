@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde_json::Value;
 use strongroom_tests::{
     CpuQuota, Load, Program, Region, Scratch, compile, full, kill_hard, logged_in, message,
-    program_at, release, run_tests_under,
+    program_at, release, run_tests_under, servers_scenario,
 };
 
 /// Tests that cover both local tokens and a witness. The gate runs the first.
@@ -86,11 +86,10 @@ fn cluster_is_created_on_slow_disks_and_keeps_its_leader() {
 #[ignore = "a long form: cargo xtask test --full"]
 fn servers_are_set_up_on_slow_disks() {
     let disk = SlowDisk::new(if full() { 500 } else { 100 });
-    crate::servers::run_with("slow_disks", |script| {
-        script
-            .env("INTERCEPTOR", &disk.interceptor)
-            .env("SYNC_MS_FILE", disk.scratch.file("sync-ms"))
-    });
+    servers_scenario("slow_disks")
+        .env("INTERCEPTOR", &disk.interceptor)
+        .env("SYNC_MS_FILE", disk.scratch.file("sync-ms"))
+        .passes();
 }
 
 #[test]

@@ -1,24 +1,16 @@
 //! The same calls go to Debian's SoftHSM2 and to personality `softhsm2`: `tests/clients/differential`.
 
-use std::path::Path;
-
-use strongroom_tests::{Scratch, debian_file, program, release};
+use strongroom_tests::{client, debian_file, program_at, release, scenario, servers_python};
 
 /// Runs `steps` random steps for each of `seeds`.
 fn compare(seeds: std::ops::Range<u32>, steps: u32, options: &[&str]) {
-    let python = crate::servers::python();
-    let scratch = Scratch::new("differential");
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let output = program(python.to_str().expect("a path"))
-        .arg(tests.join("clients/differential/main.py"))
+    scenario(program_at(&servers_python()), "differential/main")
         .arg(debian_file("/usr/lib/softhsm/libsofthsm2.so"))
         .arg(release().join("libstrongroom_softhsm2.so"))
-        .arg(tests.join("../docs/manual/develop/softhsm2-differences.md"))
+        .arg(client("../../docs/manual/develop/softhsm2-differences.md"))
         .args([seeds.start, seeds.end, steps].map(|number| number.to_string()))
         .args(options)
-        .dir(scratch.path())
-        .ok();
-    println!("{}", String::from_utf8_lossy(&output));
+        .passes();
 }
 
 #[test]

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use strongroom_tests::{
-    GoSuite, LocalToken, PythonSuite, Region, SO_PIN, Token, USER_PIN, alone_in, kept,
-    newer_python_with, node_with, on_every_token, program, release, skipped,
+    GoSuite, LocalToken, PythonSuite, Region, SO_PIN, Token, USER_PIN, alone_in, client, kept,
+    newer_python_with, node_with, on_every_token, program, release, scenario, servers_python,
+    skipped,
 };
 
 fn module() -> PathBuf {
@@ -109,22 +110,11 @@ fn miekgs_pkcs11_passes_its_tests() {
     assert!(passed >= 15, "{passed}");
 }
 
-/// A program of `tests/clients`.
-fn client(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(name)
-}
-
 on_every_token!(an_ordinary_program_on_pykcs11_works);
 
 fn an_ordinary_program_on_pykcs11_works(token: &dyn Token) {
-    let python = crate::servers::python();
-    let output = token
-        .program(python.to_str().expect("a path"))
-        .arg(client("pykcs11.py"))
-        .arg(module())
-        .arg(token.pin())
-        .text();
-    assert!(output.ends_with("ok\n"), "{output}");
+    let python = token.program(servers_python().to_str().expect("a path"));
+    scenario(python, "pykcs11").arg(module()).arg(token.pin()).passes();
 }
 
 #[test]

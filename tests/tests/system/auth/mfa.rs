@@ -1,7 +1,7 @@
 //! The guide's MFA: set up with a signed token, log in with one, and an admin's reset.
 
 use serde_json::json;
-use strongroom_tests::Region;
+use strongroom_tests::{Region, wait_until};
 
 use super::{Interactive, Person, listed};
 use crate::cli::calling::{User, data, refusal, single};
@@ -66,14 +66,8 @@ fn a_user_with_mfa_logs_in_with_a_signed_token_and_an_admin_resets_it() {
 
 /// Waits until a file is there and whole.
 fn wait_for(path: &std::path::Path) {
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    loop {
-        let whole = std::fs::read(path)
-            .is_ok_and(|text| serde_json::from_slice::<serde_json::Value>(&text).is_ok());
-        if whole {
-            return;
-        }
-        assert!(std::time::Instant::now() < deadline, "{} is not written", path.display());
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    }
+    wait_until(&format!("{} is written", path.display()), || {
+        std::fs::read(path)
+            .is_ok_and(|text| serde_json::from_slice::<serde_json::Value>(&text).is_ok())
+    });
 }

@@ -1,6 +1,8 @@
 //! Clocks that jump ahead and are corrected. `tests/clients/kms/test_clocks.py` has the scheduled destructions.
 
-use strongroom_tests::{AdjustableClock, LocalToken, Program, Region, Scratch, full, program};
+use strongroom_tests::{
+    AdjustableClock, LocalToken, Program, Region, Scratch, full, program, wait_until,
+};
 use strongroom_vault::limits::REMEMBERED_CLIENTS_MAX;
 
 use crate::auth::Interactive;
@@ -62,11 +64,9 @@ fn a_local_token_recovers_without_an_operator() {
     token.logged_in().args(["--keygen", "--key-type", "AES:32"]).ok();
     clock.set_offset(0);
     let log = token.dir().join("hsm.log");
-    let has_recovered = |_: &u32| {
-        std::thread::sleep(std::time::Duration::from_millis(100));
+    wait_until("its time follows the clock again", || {
         std::fs::read_to_string(&log).is_ok_and(|text| text.contains("follows the clock again"))
-    };
-    assert!((0..1200).any(|round| has_recovered(&round)), "its time stays ahead");
+    });
     token.logged_in().args(["--keygen", "--key-type", "AES:32"]).ok();
 }
 
