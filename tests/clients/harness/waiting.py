@@ -3,21 +3,21 @@
 import time
 
 
-def poll(condition, seconds):
+def poll(condition, seconds, pause=None):
     """The condition's first true value, or its last one after `seconds`.
 
-    A check may start a program, so each pause is four times as long as the check before it, within limits.
+    A check may start a program, so each pause is four times as long as the check before it, within limits, unless `pause` fixes it.
     """
     deadline = time.monotonic() + seconds
     while True:
         begin = time.monotonic()
         if (found := condition()) or begin > deadline:
             return found
-        time.sleep(min(max(4 * (time.monotonic() - begin), 0.05), 1))
+        time.sleep(pause or min(max(4 * (time.monotonic() - begin), 0.05), 1))
 
 
-def wait_for(what, condition, seconds=120):
+def wait_for(what, condition, seconds=120, pause=None):
     """The condition's first true value. The timeout allows for a busy machine: it detects failures and measures nothing."""
-    found = poll(condition, seconds)
+    found = poll(condition, seconds, pause)
     assert found, f"never true: {what}"
     return found
