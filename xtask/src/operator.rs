@@ -14,6 +14,7 @@ pub(crate) fn operator(arguments: &[String]) -> Result {
     }
     let mut script = Command::new(scripts::from_pypi("operator", "python", &PACKAGES)?);
     script.arg(root().join("tests/clients/operator/run.py"));
+    script.env("PYTHONPATH", root().join("tests/clients"));
     if !arguments.iter().any(|argument| argument.starts_with("--released")) {
         script.arg("--released").arg(released::programs(&released::last_version()?)?);
     }

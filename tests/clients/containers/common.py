@@ -4,29 +4,19 @@ import contextlib
 import os
 import signal
 import stat
-import subprocess
 import urllib.error
 import urllib.request
 from pathlib import Path
 
-from runner import Image, children, isolate, wait_for
+from harness import run, strongroom, wait_for
+from runner import Image, children, isolate
 
 isolate()
 os.chdir(os.environ["WORK_DIR"])
 os.environ["XDG_STATE_HOME"] = os.path.abspath("state")
-STRONGROOM = os.environ["STRONGROOM"]
-IS_FULL = os.environ.get("STRONGROOM_FULL") == "1"
 TEST_CREDENTIALS = {"STRONGROOM_TEST_CREDENTIALS": "1"}
 GROUP = 4000
-image = Image("image", archive=os.environ.get("IMAGE"), program=STRONGROOM)
-
-
-def strongroom(*arguments, env=None):
-    """Runs the program outside the containers."""
-    ran = subprocess.run([STRONGROOM, *map(str, arguments)], env={**os.environ, **(env or {})}, stdin=subprocess.DEVNULL,
-                         capture_output=True, text=True)
-    assert ran.returncode == 0, ran
-    return ran.stdout
+image = Image("image", archive=os.environ.get("IMAGE"), program=os.environ["STRONGROOM"])
 
 
 def inside(container, *arguments):
@@ -80,8 +70,8 @@ def wait_for_handler(container):
 def assert_reaps(container):
     """An orphan, such as an HSM that `docker exec … upgrade` has started, leaves no zombie."""
     [command] = children(container.pid)
-    join = ["nsenter", "--target", str(container.pid), "--pid"]
-    subprocess.run([*join, "sh", "-c", "sleep 1000 &"], check=True)
+    # Without pipes, which the orphan would keep open.
+    run("nsenter", "--target", container.pid, "--pid", "sh", "-c", "sleep 1000 &", stdout=None, stderr=None)
     [orphan] = set(children(container.pid)) - {command}
     os.kill(orphan, signal.SIGKILL)
     wait_for("the orphan is collected", lambda: children(container.pid) == [command])

@@ -6,8 +6,10 @@ from pathlib import Path
 
 import boto3
 import botocore.exceptions
-from common import *
-from runner import Container, apply_fs_group, root_volume, volume, wait_for
+from common import (GROUP, TEST_CREDENTIALS, assert_closed_to_group, assert_reaps, assert_refused, assert_stops, cli, http_status, image,
+                    inside, make_key)
+from harness import IS_FULL, finish, strongroom, wait_for
+from runner import Container, apply_fs_group, root_volume, volume
 
 
 def aws(container, service, port, secret=None):
@@ -123,4 +125,4 @@ client = root_volume("client", 0o777)
 assert Container(image, "install-client", "/client", mounts={"/client": client}).wait() == 0
 for name in ["libstrongroom_pkcs11.so", "cloudhsm.so"]:
     assert (client / name).read_bytes().startswith(b"\x7fELF") and (client / name).stat().st_mode & 0o777 == 0o644
-print("region: done")
+finish("region")

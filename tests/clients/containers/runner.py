@@ -15,8 +15,10 @@ import stat
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
+
+from harness import execute, run, shell, wait_for
+from harness.namespaces import enter_namespaces
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 # The script's own address on the containers' network.
@@ -26,27 +28,13 @@ HOSTS = Path("/run/hosts")
 STARTED = []
 
 
-def sh(script):
-    subprocess.run(["/bin/sh", "-ec", script], check=True, env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"})
-
-
-def wait_for(what, condition, seconds=120, pause=0.05):
-    deadline = time.monotonic() + seconds
-    while not (found := condition()):
-        assert time.monotonic() < deadline, f"never true: {what}"
-        time.sleep(pause)
-    return found
-
-
 def isolate():
     """Starts the script again in namespaces of its own, with a bridge. Its /etc/hosts is the containers'."""
-    if os.getpid() != 1:
-        namespaces = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-        os.execvp("unshare", ["unshare", *namespaces, sys.executable, *sys.argv])
-    sh(f"""ip link set lo up; ip link add containers type bridge; ip address add {GATEWAY}/16 dev containers
-           ip link set containers address 02:00:00:00:00:01 up; mount -t tmpfs -o mode=755 tmpfs /run""")
+    enter_namespaces()
+    shell(f"""ip link add containers type bridge; ip address add {GATEWAY}/16 dev containers
+              ip link set containers address 02:00:00:00:00:01 up; mount -t tmpfs -o mode=755 tmpfs /run""")
     set_names({})
-    sh(f"mount --bind {HOSTS} /etc/hosts")
+    shell(f"mount --bind {HOSTS} /etc/hosts")
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         del os.environ[name]
 
@@ -72,20 +60,20 @@ class Image:
         self.config = self._unpack(archive) if archive else self._lay_out(Path(program))
 
     def _unpack(self, archive):
-        subprocess.run(["tar", "-C", self.folder, "-xf", archive], check=True)
+        run("tar", "-C", self.folder, "-xf", archive)
         [manifest] = json.loads((self.folder / "manifest.json").read_text())
         for layer in manifest["Layers"]:
-            subprocess.run(["tar", "-C", self.root, "--numeric-owner", "-xpzf", self.folder / layer], check=True)
+            run("tar", "-C", self.root, "--numeric-owner", "-xpzf", self.folder / layer)
         return json.loads((self.folder / manifest["Config"]).read_text())["config"]
 
     def _lay_out(self, program):
-        linked = subprocess.check_output(["ldd", program], text=True).split()
+        linked = run("ldd", program).split()
         files = {path: path for path in [*linked, "/etc/ssl/certs/ca-certificates.crt"] if path.startswith("/")}
         for inside, source in {**files, "/usr/bin/strongroom": program}.items():
             target = self.root / inside.lstrip("/")
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(source, target)
-        sh(f"chmod -R u=rwX,go=rX {shlex.quote(str(self.root))}")
+        run("chmod", "-R", "u=rwX,go=rX", self.root)
         return json.loads((REPOSITORY / "xtask/src/dist/image-config.json").read_text())
 
 
@@ -142,11 +130,11 @@ class Container:
                       str(image.root)]
         # A fixed hardware address, so that a container's successor meets no stale ARP entry.
         hardware = "02:00:" + ":".join(f"{int(part):02x}" for part in self.address.split("."))
-        sh(f"""ip netns add {self.network}
-               ip link add {self.network} type veth peer eth0 address {hardware} netns {self.network}
-               ip link set {self.network} master containers up
-               ip -n {self.network} address add {self.address}/16 dev eth0
-               ip -n {self.network} link set lo up; ip -n {self.network} link set eth0 up""")
+        shell(f"""ip netns add {self.network}
+                  ip link add {self.network} type veth peer eth0 address {hardware} netns {self.network}
+                  ip link set {self.network} master containers up
+                  ip -n {self.network} address add {self.address}/16 dev eth0
+                  ip -n {self.network} link set lo up; ip -n {self.network} link set eth0 up""")
         devices = {f"/dev/{name}": f"/dev/{name}" for name in ["null", "urandom"]}
         script = mount_script(image.root, {**devices, **(mounts or {})}, {"/etc/hosts": HOSTS, **(read_only or {})})
         apart = ["/usr/bin/nsenter", f"--net=/run/netns/{self.network}", "/usr/bin/unshare", "--mount", "--pid", "--fork", "--kill-child"]
@@ -173,9 +161,8 @@ class Container:
 
     def exec(self, *command, env=None):
         """As `docker exec`. Returns the CompletedProcess."""
-        join = ["/usr/bin/nsenter", "--target", str(self.pid), "--mount", "--net", "--pid"]
-        return subprocess.run([*join, *self.enter, *map(str, command)], env={**self.env, **(env or {})}, stdin=subprocess.DEVNULL,
-                              capture_output=True, text=True)
+        join = ["/usr/bin/nsenter", "--target", self.pid, "--mount", "--net", "--pid"]
+        return execute(*join, *self.enter, *command, env={**self.env, **(env or {})}, inherit_env=False)
 
     def wait_until_healthy(self):
         def is_healthy():
@@ -188,7 +175,7 @@ class Container:
         """Waits for its end, frees its address, and returns its exit code."""
         code = self.process.wait(120)
         if Path("/run/netns", self.network).exists():
-            sh(f"ip link delete {self.network}; ip netns delete {self.network}")
+            shell(f"ip link delete {self.network}; ip netns delete {self.network}")
         return code
 
     def stop(self, how=signal.SIGTERM):

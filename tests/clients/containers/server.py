@@ -9,8 +9,9 @@ import subprocess
 from pathlib import Path
 
 import boto3
-from common import *
-from runner import GATEWAY, Container, apply_fs_group, new_address, projected_volume, root_volume, set_names, volume, wait_for
+from common import GROUP, assert_closed_to_group, assert_reaps, assert_refused, assert_stops, cli, http_status, image, make_key
+from harness import finish, shell, wait_for
+from runner import GATEWAY, Container, apply_fs_group, new_address, projected_volume, root_volume, set_names, volume
 
 DIR = "/var/lib/strongroom-server"
 BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
@@ -61,10 +62,10 @@ apply_fs_group(not_mounted, GROUP)
 assert_refused(server(not_mounted, "--dir", f"{DIR}/below"), "belongs to another user")
 
 # S3 under a CA of the test's own.
-subprocess.run(f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -keyout ca.key -out ca.crt -subj /CN=ca
+shell(f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -keyout ca.key -out ca.crt -subj /CN=ca
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -keyout s3.key -out s3.crt -subj /CN=s3 -CA ca.crt \
         -CAkey ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:{GATEWAY}
-    chmod 644 ca.crt""", shell=True, check=True, capture_output=True)
+    chmod 644 ca.crt""")
 subprocess.Popen([os.environ["S3"], "-H", GATEWAY, "-p", "9000", "-c", "s3.crt", "-k", "s3.key"], stdout=subprocess.DEVNULL,
                  stderr=subprocess.DEVNULL)
 wait_for("S3 listens", lambda: socket.socket().connect_ex((GATEWAY, 9000)) == 0)
@@ -113,4 +114,4 @@ wait_for("S3 is refused", lambda: "UnknownIssuer" in pod.log())
 set_names({})
 wait_for("the lost name is reported", lambda: "no longer resolves: hsm" in pod.log())
 assert_stops(pod)
-print("server: done")
+finish("server")

@@ -4,8 +4,9 @@ import os
 import time
 from pathlib import Path
 
-from common import *
-from runner import Container, set_names, volume, wait_for
+from common import assert_stops, cli, http_status, image, make_key, wait_for_handler
+from harness import IS_FULL, finish, strongroom, wait_for
+from runner import Container, set_names, volume
 
 MOMENTS = int(os.environ.get("MOMENTS", 12 if IS_FULL else 2))
 
@@ -65,4 +66,4 @@ running = server(data).wait_until_healthy()
 wait_for("the server is ready", lambda: http_status(f"http://{running.address}:9226/ready") == 200)
 assert "kept" in cli("prod/client.json", "key", "list")
 assert_stops(running)
-print("stops: done")
+finish("stops")

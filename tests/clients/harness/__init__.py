@@ -1,6 +1,7 @@
 """What all Python scenarios share. The Rust test that starts a scenario puts `tests/clients` on its PYTHONPATH.
 
 `harness.servers` starts servers. It is not imported here, because importing it prepares the working directory.
+`harness.namespaces` gives a scenario a network of its own.
 """
 
 import os

@@ -13,11 +13,11 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
+import alerts
 import PyKCS11
 
-import alerts
-
-from . import IS_FULL, attempt, strongroom, wait_for
+from . import IS_FULL, attempt, run, shell, strongroom, wait_for
+from .namespaces import NetworkNamespace
 
 STRONGROOM = os.environ["STRONGROOM"]
 MODULE = Path(STRONGROOM).with_name("libstrongroom_pkcs11.so")
@@ -27,6 +27,7 @@ OWNER = [*KIT, "--token-file", "token", "--admin-password-file", "admin-password
 INIT = [*OWNER, "--user-password-file", "user-password"]
 HOSTS = itertools.count(1)
 STARTED = []
+WITHOUT_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 os.chdir(os.environ["WORK_DIR"])
 os.environ["XDG_STATE_HOME"] = os.path.abspath("state")
@@ -126,12 +127,12 @@ def pkcs11_session(module, pin):
 class Server:
     """`strongroom server` on an address of its own. `str` gives the name that commands take."""
 
-    def __init__(self, *options, token="token", address=None, port=2226, env=None, program=None):
+    def __init__(self, *options, token="token", address=None, port=2226, env=None, program=None, directory=None):
         self.address, self.port = address or self.free_address(), port
-        self.dir = Path(f"server-{secrets.token_hex(4)}")
+        self.dir = Path(directory or f"server-{secrets.token_hex(4)}")
         self.log = Path(f"{self.dir}.log")
         self.options = [*options, *(["--token-file", token] if token else [])]
-        self.env, self.program = env or {}, program or STRONGROOM
+        self.env, self.program = env or {}, program or os.environ["STRONGROOM"]
         self.process = None
         STARTED.append(self)
         self.start()
@@ -143,11 +144,16 @@ class Server:
     def free_address():
         return f"{os.environ['NETWORK']}.{next(HOSTS) % 254 + 1}"
 
+    def command(self):
+        return [self.program, "server", "--dir", self.dir, "--listen", str(self), *self.options]
+
+    def is_live(self):
+        return self.get("/live")[0] == 200
+
     def start(self):
-        command = [self.program, "server", "--dir", self.dir, "--listen", str(self), *self.options]
         with self.log.open("ab") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log, env={**os.environ, **self.env})
-        wait_for("the server listens", lambda: self.get("/live")[0] == 200 or self.process.poll() is not None)
+            self.process = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL, stderr=log, env={**os.environ, **self.env})
+        wait_for(f"{self} listens", lambda: self.is_live() or self.process.poll() is not None)
         assert self.process.poll() is None, self.log.read_text()
 
     def stop(self):
@@ -180,9 +186,8 @@ class Server:
         return self.log.read_text().rsplit("fingerprint is ", 1)[1].split()[0]
 
     def get(self, path):
-        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         try:
-            with direct.open(f"http://{self.address}:{self.port + 7000}{path}", timeout=30) as response:
+            with WITHOUT_PROXY.open(f"http://{self.address}:{self.port + 7000}{path}", timeout=30) as response:
                 return response.status, response.read().decode()
         except urllib.error.HTTPError as error:
             return error.code, error.read().decode()
@@ -197,6 +202,37 @@ class Server:
         samples = [line for line in self.get("/metrics")[1].splitlines() if line.split("{")[0].split()[0] == name]
         samples = [line for line in samples if not task or f'task="{task}"' in line]
         return sum(float(sample.split()[-1]) for sample in samples) if samples else None
+
+
+class Machine(Server):
+    """A server on all addresses of a network namespace of its own. Without a `name`, commands know it by its address."""
+
+    def __init__(self, address, *options, name=None, bridge="switch", **more):
+        self.name, self.namespace = name or address, NetworkNamespace()
+        self.inside = self.namespace.inside
+        self.namespace.connect(bridge)
+        shell(f"ip address add {address}/24 dev eth0", *self.inside)
+        super().__init__(*options, address=address, **more)
+
+    def __str__(self):
+        return self.name
+
+    def command(self):
+        return [*self.inside, self.program, "server", "--dir", self.dir, *self.options]
+
+    def kill(self):
+        self.namespace.kill()
+        self.process.wait()
+        wait_for(f"{self} has closed its ports", lambda: not self.namespace.is_listening(self.port))
+
+    def copy_disk(self, name):
+        """A snapshot of the running machine's disk."""
+        copy = self.dir.with_name(name)
+        shutil.rmtree(copy, ignore_errors=True)
+        self.namespace.freeze()
+        run("cp", "-a", self.dir, copy)
+        self.namespace.thaw()
+        return copy
 
 
 @atexit.register

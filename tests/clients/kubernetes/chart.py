@@ -7,7 +7,8 @@ import re
 from pathlib import Path
 
 import control_plane
-from control_plane import CHART, REPOSITORY, api, create, pods, refused, run, wait_for
+from control_plane import CHART, REPOSITORY, api, assert_fails, create, pods
+from harness import finish, run, wait_for
 
 IMAGE = ["--set", "image.repository=registry.example:5000/strongroom"]
 EVERYTHING = {
@@ -61,12 +62,12 @@ for value in ["backup.s3.url=s3://bucket", "seal.kmsKey=alias/hsm", "seal.previo
     rendered = run("helm", "template", "prod", CHART, *IMAGE, "--set", value, "--show-only", "templates/networkpolicy.yaml")
     assert ("- {}" in rendered) == ("existingSecret" not in value), f"wrong egress with {value}"
 for mistake, words in MISTAKES.items():
-    refused(words, "helm", "template", "prod", CHART, *IMAGE, "--set", mistake)
-refused("choose a release name", "helm", "template", "a" * 42, CHART, *IMAGE)
+    assert_fails(words, "helm", "template", "prod", CHART, *IMAGE, "--set", mistake)
+assert_fails("choose a release name", "helm", "template", "a" * 42, CHART, *IMAGE)
 
 for namespace in ["plain", "other", "everything"]:
     restricted_namespace(namespace)
-refused("violates PodSecurity", "kubectl", "-n", "plain", "run", "careless", "--image=any")
+assert_fails("violates PodSecurity", "kubectl", "-n", "plain", "run", "careless", "--image=any")
 run("kubectl", "-n", "plain", "create", "serviceaccount", "signer")
 run("kubectl", "-n", "plain", "create", "--dry-run=server", "-f", CHART.parent / "application.yaml")
 
@@ -107,4 +108,4 @@ assert {(port["protocol"], port["port"]) for port in openshift_dns["ports"]} == 
 selector = ",".join(f"{key}={value}" for key, value in monitor["spec"]["selector"]["matchLabels"].items())
 [scraped] = api(f"/api/v1/namespaces/everything/services?labelSelector={selector}")["items"]
 assert {endpoint["port"] for endpoint in monitor["spec"]["endpoints"]} < {port["name"] for port in scraped["spec"]["ports"]}
-print("chart: done")
+finish("chart")

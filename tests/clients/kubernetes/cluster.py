@@ -8,7 +8,6 @@ import json
 import os
 import re
 import socket
-import sys
 import sysconfig
 import time
 from pathlib import Path
@@ -16,13 +15,11 @@ from pathlib import Path
 import boto3
 import control_plane
 import laptop
-from control_plane import API_SERVER, CHART, REPOSITORY, add_volume, api, create, daemon, refused, run
+from containers.runner import GATEWAY, Image, root_volume, set_names
+from control_plane import API_SERVER, CHART, REPOSITORY, add_volume, api, assert_fails, create, daemon
+from harness import finish, run, wait_for
 from kubelet import Kubelet
-from runner import GATEWAY, Image, root_volume, set_names, wait_for
-
-sys.path.append(str(REPOSITORY / "tests/clients/manual"))
-
-import pages  # noqa: E402
+from manual import pages
 
 PAGE = REPOSITORY / "docs/manual/operate/kubernetes.md"
 PRINTED = [it for block in pages.blocks(PAGE) for it in pages.commands(block)]
@@ -85,7 +82,7 @@ def application_signs():
     manual("apply -f")
     wait_for("the application ends", lambda: "signer" in kubelet.pods and kubelet.pods["signer"].has_ended)
     Path("signature").write_bytes(base64.b64decode(kubelet.pods["signer"].container.log().split("SHA256\n")[-1]))
-    run("openssl", "dgst", "-sha256", "-verify", "signer.pem", "-signature", "signature", stdin="hello")
+    run("openssl", "dgst", "-sha256", "-verify", "signer.pem", "-signature", "signature", input="hello")
     run("kubectl", "-n", "apps", "delete", "pod", "signer")
 
 
@@ -264,7 +261,7 @@ def lone_server_is_not_ready_but_signs():
     kubelet.held = {"strongroom-0", "strongroom-1"}
     delete("strongroom-0")
     wait_for("the budget allows no second one", lambda: not may_evict("strongroom-1"))
-    refused("strongroom-0 is not ready", *UPGRADE, "--set", "image.tag=other")
+    assert_fails("strongroom-0 is not ready", *UPGRADE, "--set", "image.tag=other")
     run(*UPGRADE, "--set", "kms.serviceAnnotations.restarts=nothing")
     delete("strongroom-1")
     wait_until_ready(set())
@@ -341,12 +338,20 @@ application = Image("application", program="/bin/true")
 application.config["Env"] = ["PATH=/usr/bin", "PYTHONPATH=/opt/python"]
 kubelet = Kubelet({"strongroom": (Image("image", program=os.environ["STRONGROOM"]), {}),
                    "application": (application, {"/usr": "/usr", "/lib": "/lib", "/opt/python": sysconfig.get_path("platlib")})})
-for step in [install, initialise, application_signs, login_survives_new_tokens_keys_and_killed_servers,
-             kms_service_answers, kmip_service_answers, upgrade_keeps_the_majority, lone_server_is_not_ready_but_signs,
-             all_pods_are_replaced, application_signs, lost_volume_is_replaced, server_is_added_and_leaves,
-             lost_release_is_restored, application_signs]:
-    print(f"== {step.__name__}", flush=True)
-    step()
+install()
+initialise()
+application_signs()
+login_survives_new_tokens_keys_and_killed_servers()
+kms_service_answers()
+kmip_service_answers()
+upgrade_keeps_the_majority()
+lone_server_is_not_ready_but_signs()
+all_pods_are_replaced()
+application_signs()
+lost_volume_is_replaced()
+server_is_added_and_leaves()
+lost_release_is_restored()
+application_signs()
 assert not laptop.FORWARD_ERRORS, f"kubectl port-forward would have ended: {laptop.FORWARD_ERRORS}"
 assert not UNUSED, f"the page prints commands that were not run: {UNUSED}"
-print("cluster: done")
+finish("cluster")

@@ -8,14 +8,12 @@ import os
 import secrets
 import ssl
 import subprocess
-import sys
 import urllib.error
 import urllib.request
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "containers"))
-
-from runner import GATEWAY, REPOSITORY, isolate, wait_for  # noqa: E402
+from containers.runner import GATEWAY, REPOSITORY, isolate
+from harness import execute, run, wait_for
 
 CHART = REPOSITORY / "deploy/helm/strongroom"
 API = "https://localhost:6443"
@@ -25,14 +23,8 @@ CONTROLLERS = "statefulset,endpointslice,disruption,serviceaccount,persistentvol
 NODE_ZONES = ["a", "a", "a", "a", "a", "b", "c"]
 
 
-def run(*command, stdin=None):
-    ran = subprocess.run(list(map(str, command)), input=stdin or "", capture_output=True, text=True)
-    assert ran.returncode == 0, (command, ran.stdout, ran.stderr)
-    return ran.stdout
-
-
-def refused(words, *command):
-    ran = subprocess.run(list(map(str, command)), stdin=subprocess.DEVNULL, capture_output=True, text=True)
+def assert_fails(words, *command):
+    ran = execute(*command)
     assert ran.returncode != 0 and words in ran.stderr, (words, command, ran.stdout[-500:], ran.stderr)
 
 
@@ -53,7 +45,7 @@ def api(path, body=None, method=None):
 
 
 def create(*objects):
-    run("kubectl", "create", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+    run("kubectl", "create", "-f", "-", input=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
 
 def pods(namespace):

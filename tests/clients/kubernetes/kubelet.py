@@ -11,8 +11,9 @@ import traceback
 import urllib.request
 from pathlib import Path
 
-from control_plane import api, run
-from runner import GATEWAY, Container, apply_fs_group, new_address, projected_volume, root_volume
+from containers.runner import GATEWAY, Container, apply_fs_group, new_address, projected_volume, root_volume
+from control_plane import api
+from harness import run
 
 
 def matches(selector, resource):
@@ -239,4 +240,4 @@ class Kubelet:
             }}"""
             for pod in running:
                 if is_peer({"podSelector": policy["spec"]["podSelector"]}, pod, policy["metadata"]["namespace"]):
-                    run("nsenter", f"--net=/run/netns/{pod.container.network}", "/usr/sbin/nft", "-f", "-", stdin=rules)
+                    run("nsenter", f"--net=/run/netns/{pod.container.network}", "/usr/sbin/nft", "-f", "-", input=rules)

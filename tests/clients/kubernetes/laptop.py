@@ -8,8 +8,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from control_plane import run
-from runner import sh
+from harness import shell
 
 CLONE_NEWNET = 0x40000000
 # Each way, as over the internet.
@@ -90,13 +89,13 @@ class PortForward:
 
 def start():
     # Packets to the pods' addresses vanish, as they do on the laptop's own network.
-    sh("""ip netns add laptop; ip -n laptop link set lo up; ip -n laptop link add out type veth peer nowhere
-          ip -n laptop link set out arp off up; ip -n laptop link set nowhere up
-          ip -n laptop address add 192.0.2.2/24 dev out; ip -n laptop route add 10.0.0.0/8 dev out
-          echo nameserver 127.0.0.1 > /run/resolv.conf; [ ! -e /etc/resolv.conf ] || mount --bind /run/resolv.conf /etc/resolv.conf""")
+    shell("""ip netns add laptop; ip -n laptop link set lo up; ip -n laptop link add out type veth peer nowhere
+             ip -n laptop link set out arp off up; ip -n laptop link set nowhere up
+             ip -n laptop address add 192.0.2.2/24 dev out; ip -n laptop route add 10.0.0.0/8 dev out
+             echo nameserver 127.0.0.1 > /run/resolv.conf; [ ! -e /etc/resolv.conf ] || mount --bind /run/resolv.conf /etc/resolv.conf""")
     PortForward("127.0.0.1", 6443)
 
 
 def type_in(command):
     print(f"$ {command}", flush=True)
-    return run("nsenter", "--net=/run/netns/laptop", "setsid", "--wait", "bash", "-eo", "pipefail", "-c", command)
+    return shell(command, "nsenter", "--net=/run/netns/laptop")

@@ -19,6 +19,10 @@ import time
 import zipfile
 from pathlib import Path
 
+# `cargo xtask bench lambda` starts this script without PYTHONPATH.
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness import execute, run, shell  # noqa: E402
+
 HERE = Path(__file__).resolve().parent
 MEMORY_BYTES = 128_000_000
 PAUSE_SECONDS = 2.2
@@ -40,15 +44,9 @@ if JDK_25:
     FUNCTIONS["Java 25, AOT cache"] = f"{JAVA_25} -XX:AOTMode=on -XX:AOTCache=/var/task/function.aot Function"
 
 
-def sh(script):
-    ran = subprocess.run(["bash", "-ec", script], capture_output=True, text=True)
-    assert ran.returncode == 0, (script, ran.stdout, ran.stderr)
-    return ran.stdout
-
-
 def prepare(strongroom, layer):
     zipfile.ZipFile(layer).extractall("root/opt")
-    sh(f"""
+    shell(f"""
     ip link set lo up
     mkdir -p root/var/task root/tmp
     {strongroom} up --hsms 1 --no-kms --test-credentials --dir region
@@ -72,8 +70,8 @@ def prepare(strongroom, layer):
     """)
     if JDK_25:
         training = f"chroot root {JAVA_25} -XX:AOTCacheOutput=/var/task/function.aot Function"
-        subprocess.run(training.split(), env=VARIABLES, input=b"x", capture_output=True, check=True)
-    sh("mount -o remount,bind,ro root")
+        run(*training.split(), env=VARIABLES, inherit_env=False, input=b"x", text=False)
+    shell("mount -o remount,bind,ro root")
 
 
 def start(command):
@@ -97,17 +95,17 @@ def invoke(function, begin):
     elapsed = time.perf_counter() - begin
     Path("signature").write_bytes(function.stdout.read(256))
     Path("event").write_bytes(event)
-    sh("openssl dgst -sha256 -verify public.pem -signature signature event")
+    shell("openssl dgst -sha256 -verify public.pem -signature signature event")
     return 1000 * elapsed
 
 
 def pause(functions, death):
     for function in functions:
         function.send_signal(signal.SIGSTOP)
-        ports = re.findall(rf":(\d+) +\S+:2223 .*pid={function.pid},", sh("ss -Htnp"))
+        ports = re.findall(rf":(\d+) +\S+:2223 .*pid={function.pid},", shell("ss -Htnp"))
         assert ports, "the function has no connection"
         ports = "{" + ",".join(ports) + "}"
-        sh(f"nft 'add rule ip pause dead tcp sport {ports} tcp dport 2223 {death}'")
+        shell(f"nft 'add rule ip pause dead tcp sport {ports} tcp dport 2223 {death}'")
     time.sleep(PAUSE_SECONDS)
 
 
@@ -130,7 +128,7 @@ def one_round():
         row.append(peak / 1e6)
         function.kill()
         function.wait()
-    sh("nft flush chain ip pause dead")
+    shell("nft flush chain ip pause dead")
     return figures.values()
 
 
@@ -140,13 +138,13 @@ def main():
         apart = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
         with tempfile.TemporaryDirectory() as folder:
             again = [sys.executable, HERE / "run.py", strongroom, layer, rounds, "--inside"]
-            sys.exit(subprocess.run([*apart, *again], cwd=folder).returncode)
+            sys.exit(execute(*apart, *again, cwd=folder, stdout=None, stderr=None, start_new_session=False).returncode)
     os.environ["PATH"] += ":/usr/sbin"
     prepare(strongroom, layer)
     print(f"The layer has {os.path.getsize(layer) / 1e6:.1f} MB. Median (highest) of {rounds} rounds:\n")
     print("| client | HSMs | after the start, ms | after resets, ms | after silent loss, ms | memory, MB |\n" + "|---" * 6 + "|")
     for hsms in [1, 3]:
-        sh(f"{strongroom} up --hsms {hsms} --no-kms --dir region")
+        shell(f"{strongroom} up --hsms {hsms} --no-kms --dir region")
         for name, *rows in zip(FUNCTIONS, *(one_round() for _ in range(int(rounds)))):
             cells = [f"{statistics.median(column):.0f} ({max(column):.0f})" for column in zip(*rows)]
             print("|", " | ".join([name, str(hsms), *cells]), "|", flush=True)

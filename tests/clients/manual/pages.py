@@ -18,12 +18,12 @@ A command runs as printed and must succeed. If it needs more, pages/NAME.sh says
 import os
 import re
 import shlex
-import subprocess
 import sys
 import textwrap
 from pathlib import Path
 
-from outputs import assert_matches
+from harness import execute
+from manual.outputs import assert_matches
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
@@ -32,8 +32,8 @@ PROMPT = re.compile(r"^(\$ |aws-cloudhsm ?> |Command: +)((?:.*\\\n)*.*)", re.M)
 REFERENCES = ["cloudhsm-cli-commands", "cloudhsm_mgmt_util", "key_mgmt_util"]
 # The long forms compile.
 LIMIT_SECONDS = "3600" if os.environ.get("STRONGROOM_FULL") == "1" else "600"
-PASSED_ON = ["CARGO_HOME", "COMPOSE", "JARS", "JAVA_HOME", "JSIGN", "PROVIDERS", "PYTHONPYCACHEPREFIX", "RUSTUP_HOME", "S3",
-             "STRONGROOM_FULL", "WINDOWS_PROGRAM"]
+PASSED_ON = ["CARGO_HOME", "COMPOSE", "JARS", "JAVA_HOME", "JSIGN", "PROVIDERS", "PYTHONPATH", "PYTHONPYCACHEPREFIX", "RUSTUP_HOME",
+             "S3", "STRONGROOM_FULL", "WINDOWS_PROGRAM"]
 BLOCK_START = "\x1e\n"
 
 def blocks_with_outputs(page):
@@ -60,7 +60,7 @@ def commands(block):
     command = ""
     for line in block.splitlines():
         command += line + "\n"
-        is_open = line.endswith("\\") or subprocess.run(["bash", "-nc", command], capture_output=True).stderr
+        is_open = line.endswith("\\") or execute("bash", "-nc", command).stderr
         if command.strip() and not is_open:
             yield command.strip()
             command = ""
@@ -108,8 +108,8 @@ def passes(page, folder):
     environment.update(PATH=":".join(map(str, path)), ROOT=ROOT, PAGE=page, HOME=folder, TMPDIR=folder)
     apart = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
     with open(folder / "page.log", "w") as log:
-        ran = subprocess.run(["timeout", "-sKILL", LIMIT_SECONDS, *apart, "bash", "page.sh"], cwd=folder, env=environment,
-                             stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+        ran = execute("timeout", "-sKILL", LIMIT_SECONDS, *apart, "bash", "page.sh", cwd=folder, env=environment, inherit_env=False,
+                      stdout=log, stderr=log)
     if ran.returncode:
         print(f"{page} FAILED:\n{(folder / 'page.log').read_text(errors='replace')[-2000:]}")
         return False

@@ -8,12 +8,12 @@ import boto3
 import common_actions
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
-from command import Command, Result, execute
+from command import Command, Result, invoke
 from common_actions import removal
 from deployment import Fault
-from harness.servers import strongroom
+from harness import poll, strongroom
 from local_region import LocalRegion, crash
-from report import eventually, log, require, require_soon
+from report import log, require, require_soon
 
 # region.py reads these when it is imported. `up` has chosen the subnets.
 os.environ.update(REGION_DIR=os.getcwd(), SUBNETS="127.0.1.0/24")
@@ -27,7 +27,7 @@ def api_call(request, is_finished):
     def call(seconds):
         try:
             response = request()
-            return Result(0 if eventually(lambda: is_finished(response), seconds) else None, "")
+            return Result(0 if poll(lambda: is_finished(response), seconds) else None, "")
         except (BotoCoreError, ClientError) as error:
             return Result(1, str(error))
     return call
@@ -88,7 +88,7 @@ def unusable_backups(cluster, random):
     if not cluster.is_calm():
         return None
     repair = break_backups()
-    execute(["backup", "create", cluster.id, "--dir", cluster.directory], 2)
+    invoke(["backup", "create", cluster.id, "--dir", cluster.directory], 2)
     crashed = crash(cluster, random)
     require_soon("4", lambda: not all(map(cluster.is_reachable, cluster.members)) and "is not restarted", f"{crashed}, and ")
     return Fault("the backup directory is unusable", repair, steps_left=1)
@@ -101,7 +101,7 @@ def move_to_a_new_cluster(cluster, random):
         if BACKUPS.is_file() and call(6).code == 0:
             return
         repair()
-        result = eventually(lambda: call(120).code == 0, 10)
+        result = poll(lambda: call(120).code == 0, 10)
         require("3", result, "the API does not delete a healthy cluster")
 
     def call(seconds):

@@ -77,7 +77,7 @@ def kill_with(number):
     return action
 
 
-def execute(arguments, seconds, interruption=None, env=None, inside=()):
+def invoke(arguments, seconds, interruption=None, env=None, inside=()):
     """Runs `strongroom`, on the laptop or `inside` a machine. After `seconds` the operator presses Ctrl-C."""
     process = subprocess.Popen([*inside, STRONGROOM, *map(str, arguments)], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                stderr=subprocess.STDOUT, start_new_session=True, env={**os.environ, **(env or {})})
@@ -107,12 +107,12 @@ def execute(arguments, seconds, interruption=None, env=None, inside=()):
     return Result(None if process.was_interrupted and process.returncode != 0 else process.returncode, text)
 
 
-def run(deployment, command, directory, seconds, interruption=None):
+def run_command(deployment, command, directory, seconds, interruption=None):
     if command.call:
         if interruption:
             interruption.action(None)
         result = command.call(seconds)
     else:
-        result = execute(deployment.complete([*command.arguments, "--dir", directory]), seconds, interruption)
+        result = invoke(deployment.complete([*command.arguments, "--dir", directory]), seconds, interruption)
     log(f"    {command}{'' if directory == deployment.directory else f' --dir {directory}'}: {result}")
     return result

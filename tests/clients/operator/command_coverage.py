@@ -4,13 +4,13 @@ It covers all commands of `strongroom`, and those of `cloudhsm-cli` that the las
 """
 
 import re
-import subprocess
 import sys
 
 import gateway_procedures
 import quorum_procedures
 import server_procedures
 import up_procedures
+from harness import execute
 from harness.servers import STRONGROOM
 from machine import RELEASED
 
@@ -36,7 +36,7 @@ EXEMPT = {
 
 def commands(program, *words):
     """The commands below `words` that have no subcommands, from the help."""
-    usage = subprocess.run([program, *words, "--help"], stdin=subprocess.DEVNULL, capture_output=True, text=True).stdout
+    usage = execute(program, *words, "--help").stdout
     section = usage.partition("\nCommands:\n")[2].partition("\n\n")[0]
     names = [name for name in re.findall(r"^  ([a-z][\w-]*)", section, re.M) if name != "help"]
     return {command for name in names for command in commands(program, *words, name)} or {" ".join(words)}

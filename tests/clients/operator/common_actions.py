@@ -2,7 +2,7 @@
 
 import os
 
-from command import Command, execute
+from command import Command, invoke
 from processes import services
 from report import require_soon
 
@@ -90,7 +90,7 @@ def wrong_passwords(deployment, random):
         return None
     user = random.choice(["kms_gateway", "kmip_gateway"])
     for number in range(5):
-        execute(["cloudhsm-cli", "key", "list"], 20, env={
+        invoke(["cloudhsm-cli", "key", "list"], 20, env={
             "STRONGROOM_CONFIG": os.path.abspath("probe.json"), "CLOUDHSM_ROLE": "crypto-user",
             "CLOUDHSM_PIN": f"{user}:wrong-password-{random.random()}-{number}", "XDG_STATE_HOME": os.path.abspath("stranger")})
     deployment.needs_cure = True

@@ -5,7 +5,7 @@ import re
 import shlex
 import time
 
-from command import execute
+from command import invoke
 from report import ENFORCED, log, require
 
 SECONDS_MAX = 60
@@ -47,7 +47,7 @@ def run_cure(deployment, command):
         hsm.is_targeted |= hsm.id in arguments or hsm.name in arguments
     needs_majority = arguments[1] in ("add", "leave", "replace", "renew")
     seconds = 8 if needs_majority and not (deployment.report and deployment.report["leader"]) else 90
-    result = execute(deployment.complete(arguments[arguments[0] == "strongroom":]), seconds, env=deployment.admin_environment())
+    result = invoke(deployment.complete(arguments[arguments[0] == "strongroom":]), seconds, env=deployment.admin_environment())
     log(f"    {command}: {result}")
 
 
@@ -59,7 +59,7 @@ def cure(deployment):
     attempts, first_seen = collections.Counter(), {}
     deadline = time.monotonic() + SECONDS_MAX
     while why := complaint(deployment):
-        text = execute(["status", "--dir", deployment.directory], 60).output
+        text = invoke(["status", "--dir", deployment.directory], 60).output
         now = time.monotonic()
         if now > deadline:
             require("cures", False, f"in the end, {why}:\n{text}")

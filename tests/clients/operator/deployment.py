@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from command import execute
+from command import invoke
 from harness.servers import ADMIN_PIN, USER_PIN
 from key_lifecycle import KeyLifecycle
 from ledger import Ledger
@@ -206,7 +206,7 @@ class Deployment:
         begin = time.monotonic()
         # In 0.3.0, `--ready` never succeeds for servers.
         ready = ["--ready"] * ("4" in ENFORCED)
-        result = execute(["status", *ready, "--json", "--dir", self.directory], 60 if self.is_calm() else 8)
+        result = invoke(["status", *ready, "--json", "--dir", self.directory], 60 if self.is_calm() else 8)
         start = result.output.find("{\n")
         self.report = None
         if result.code is not None and start >= 0:

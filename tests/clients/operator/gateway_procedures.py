@@ -2,13 +2,12 @@
 
 import base64
 import json
-import subprocess
 import time
 
 from botocore.exceptions import ClientError
+from harness import run, shell
 from kmip.core import enums
 from procedures import runs
-from processes import shell
 from server_procedures import OWNER
 
 
@@ -27,7 +26,7 @@ def identity_token(key_file, claims):
         return base64.urlsafe_b64encode(data).rstrip(b"=")
 
     signed = b".".join(encode(json.dumps(part).encode()) for part in [{"alg": "RS256"}, claims])
-    return (signed + b"." + encode(subprocess.check_output(["openssl", "dgst", "-sha256", "-sign", key_file], input=signed))).decode()
+    return (signed + b"." + encode(run("openssl", "dgst", "-sha256", "-sign", key_file, input=signed, text=False))).decode()
 
 
 @runs("kms init", "kms access-key list", "kms access-key delete", "kms check-policies", "kms reset-policy")

@@ -7,7 +7,7 @@ import socket
 
 import boto3
 import botocore.config
-from harness.servers import strongroom
+from harness import strongroom
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
 from report import ENFORCED

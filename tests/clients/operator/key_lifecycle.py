@@ -5,7 +5,7 @@ import os
 import time
 from dataclasses import dataclass
 
-from command import execute
+from command import invoke
 from report import log, require, require_soon
 
 HEIR_PIN = "heir:heir-password"
@@ -32,7 +32,7 @@ class KeyLifecycle:
     def attempt(self, pin, line):
         role = "admin" if pin == self.deployment.admin_pin else "crypto-user"
         env = {"STRONGROOM_CONFIG": os.path.abspath("probe.json"), "CLOUDHSM_ROLE": role, "CLOUDHSM_PIN": pin}
-        return execute(["cloudhsm-cli", *line.split()], 15, env=env)
+        return invoke(["cloudhsm-cli", *line.split()], 15, env=env)
 
     def run(self, pin, line, is_change=True):
         """The answer's data, or None if a fault has kept it from succeeding."""

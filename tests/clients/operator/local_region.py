@@ -5,10 +5,11 @@ import shutil
 import signal
 from pathlib import Path
 
-from command import execute
+from command import invoke
 from deployment import Deployment, Fault, Hsm
-from harness.servers import wait_for
-from processes import drop_packets, send, services
+from harness import wait_for
+from harness.namespaces import send
+from processes import drop_packets, services
 from report import require, require_soon
 
 
@@ -105,6 +106,6 @@ class LocalRegion(Deployment):
         def running():
             return [" ".join(arguments) for kind in ["hsm", "control", "kms", "kmip"] for arguments in services(kind).values()]
 
-        result = execute(["down", "--dir", self.directory], 60)
+        result = invoke(["down", "--dir", self.directory], 60)
         require("3", result.code == 0, f"`down` fails:\n{result.output}")
         require_soon("3", running, "these outlive `down`: ", seconds=10)

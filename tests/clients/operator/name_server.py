@@ -2,9 +2,10 @@
 
 import socket
 import struct
-import subprocess
 import threading
 from pathlib import Path
+
+from harness import run
 
 TYPE_A, NO_SUCH_NAME = 1, 3
 
@@ -20,7 +21,7 @@ class NameServer:
         for name, text in [("resolv.conf", f"nameserver {address}\noptions timeout:1 attempts:1\n"),
                            ("nsswitch.conf", "hosts: files dns\n")]:
             Path(name).write_text(text)
-            subprocess.run(["mount", "--bind", name, f"/etc/{name}"], check=True)
+            run("mount", "--bind", name, f"/etc/{name}")
         # The test's own checks always get the true address.
         resolve = socket.getaddrinfo
         socket.getaddrinfo = lambda host, *rest, **options: resolve(self.addresses.get(host, host), *rest, **options)

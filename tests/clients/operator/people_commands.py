@@ -3,9 +3,10 @@
 import shutil
 import time
 
-from command import Command, execute, run
-from harness.servers import KIT, strongroom
 import messages
+from command import Command, invoke, run_command
+from harness import strongroom
+from harness.servers import KIT
 from report import require
 
 
@@ -15,7 +16,7 @@ def is_possible(cluster):
 
 def repeat_if_interrupted(cluster, command, result):
     if result.code is None:
-        result = run(cluster, command, cluster.directory, 120)
+        result = run_command(cluster, command, cluster.directory, 120)
         require("3", result.code == 0, f"the repeated command fails:\n{result.output}")
     return result.code == 0
 
@@ -34,7 +35,7 @@ def rotate_kit(cluster, random):
         cluster.ledger.stop_application()
         cluster.ledger.start_application(cluster.client_config())
         strongroom("kit", "rotate", "--finish", "--yes", "--dir", cluster.directory, *KIT)
-        require("3", execute(["backup", "create", "--dir", "old-copy"], 60).code != 0, "the old kit's operator.key still works")
+        require("3", invoke(["backup", "create", "--dir", "old-copy"], 60).code != 0, "the old kit's operator.key still works")
         cluster.copy_directory("old-copy")
         begin = time.monotonic()
         strongroom("backup", "create", "--dir", cluster.directory)
@@ -50,7 +51,7 @@ def add_and_revoke_credential(cluster, random):
         if repeat_if_interrupted(cluster, command, result):
             strongroom("credential", "list", "--dir", name)
             strongroom("credential", "revoke", name, "--dir", cluster.directory, *KIT)
-            require("3", messages.REVOKED in execute(["credential", "list", "--dir", name], 60).output, f"{name} is not revoked")
+            require("3", messages.REVOKED in invoke(["credential", "list", "--dir", name], 60).output, f"{name} is not revoked")
 
     name = f"person-{random.getrandbits(32):x}"
     arguments = ["credential", "add", name, "--role", random.choice(["viewer", "operator", "gateways"]), "--out", name]

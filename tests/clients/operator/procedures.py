@@ -6,10 +6,11 @@ import os
 import re
 import subprocess
 
-from command import execute
+from command import invoke
+from harness import poll
 from harness.servers import STRONGROOM
 from machine import RELEASED_LEVEL
-from report import ENFORCED, eventually, log, require
+from report import ENFORCED, log, require
 
 
 def runs(*commands):
@@ -34,7 +35,7 @@ class Terminal:
 
     def attempt(self, line, pin=None, **options):
         self.history.append(line)
-        return execute(line.split(), 120, env=self.environment(pin), **options)
+        return invoke(line.split(), 120, env=self.environment(pin), **options)
 
     @contextlib.contextmanager
     def started(self, line):
@@ -70,7 +71,7 @@ class Terminal:
 
     def expect_soon(self, find, expected, seconds=20):
         """For what another HSM or a gateway learns a moment later."""
-        if not eventually(lambda: find() == expected, seconds):
+        if not poll(lambda: find() == expected, seconds):
             self.expect(find(), expected)
 
     def make_key(self, options=""):

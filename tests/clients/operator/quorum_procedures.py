@@ -3,8 +3,8 @@
 import re
 
 from approvals import ask
+from harness import shell
 from procedures import runs
-from processes import shell
 
 
 def add_approvers(terminal, count):

@@ -3,6 +3,8 @@
 import os
 import time
 
+from harness import poll
+
 BEGIN = time.monotonic()
 RULES = {
     "1": "agree first, destroy last",
@@ -31,14 +33,6 @@ def require(rule, holds, otherwise):
 
 def require_soon(rule, find_problem, context="", seconds=45):
     """`find_problem` returns a text while the rule is broken. Only a lasting problem counts."""
-    if rule in ENFORCED and not eventually(lambda: not find_problem(), seconds):
+    if rule in ENFORCED and not poll(lambda: not find_problem(), seconds):
         problem = find_problem()
         require(rule, not problem, f"{context}{problem}")
-
-
-def eventually(condition, seconds=45):
-    """The condition's first true value, or its last one."""
-    deadline = time.monotonic() + seconds
-    while not (found := condition()) and time.monotonic() < deadline:
-        time.sleep(0.25)
-    return found

@@ -13,6 +13,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
+from harness import execute, run
+
 HERE = Path(__file__).resolve().parent
 RULES = "1,2,3,4,5,cures"
 PROCEDURES = 3
@@ -53,7 +55,7 @@ def copy_programs(source, name):
 
 def environment(work):
     return {**programs, "WORK_DIR": str(work), "HOME": str(work), "OPERATOR_RULES": options.rules,
-            "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "PYTHONPATH": f"{HERE.parent}/servers:{HERE.parent}/control:{HERE.parent}",
+            "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "PYTHONPATH": f"{HERE.parent}/control:{HERE.parent}",
             "PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1", "AWS_EC2_METADATA_DISABLED": "true"}
 
 
@@ -62,9 +64,9 @@ def run_seed(seed):
     work = root / str(seed)
     work.mkdir()
     begin = time.monotonic()
-    ran = subprocess.run([*NAMESPACES, sys.executable, HERE / "seed.py", str(seed), str(options.steps), str(options.procedures)],
-                         env=environment(work), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE if len(seeds) > 1 else None,
-                         stderr=subprocess.STDOUT, text=True)
+    # In our session, so that Ctrl-C reaches it.
+    ran = execute(*NAMESPACES, sys.executable, HERE / "seed.py", seed, options.steps, options.procedures, env=environment(work),
+                  inherit_env=False, stdout=subprocess.PIPE if len(seeds) > 1 else None, stderr=subprocess.STDOUT, start_new_session=False)
     output = ran.stdout or ""
     if ran.returncode != 0:
         return False, f"{output}seed {seed} FAILED. Its files are in {work}. To repeat it:\n  {repeat_command(seed)}\n"
@@ -76,10 +78,10 @@ options = parse_options()
 seeds = [first + offset for first in options.seed for offset in range(options.seeds)]
 root = Path(tempfile.mkdtemp(prefix="operator-"))
 programs = {"STRONGROOM": copy_programs(options.programs, "current"), "CLOCK_LIBRARY": str(root / "clock.so")}
-subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", HERE.parent / "control/clock.c", "-o", programs["CLOCK_LIBRARY"]], check=True)
+run("cc", "-D_GNU_SOURCE", "-shared", "-fPIC", HERE.parent / "control/clock.c", "-o", programs["CLOCK_LIBRARY"])
 if options.released:
     programs["RELEASED_PROGRAM"] = copy_programs(options.released, "released")
-if subprocess.run([sys.executable, HERE / "command_coverage.py"], env=environment(root)).returncode != 0:
+if execute(sys.executable, HERE / "command_coverage.py", env=environment(root), inherit_env=False, stderr=None).returncode != 0:
     shutil.rmtree(root)
     sys.exit(1)
 failed = []

@@ -7,7 +7,7 @@ from random import Random
 
 import cures
 import steps
-from processes import shell
+from harness import shell
 from report import ENFORCED, Violation, log, require
 
 # By the seed's last digit. Each module is imported only if it is used, since the clients' libraries load slowly.

@@ -11,11 +11,13 @@ import quorum_procedures
 import server_commands
 import server_faults
 import server_procedures
-from command import execute
+from command import invoke
 from deployment import Deployment, Hsm
 from gateways import GatewayClients
-from harness.servers import INIT, KIT, STRONGROOM, strongroom
-from machine import LAPTOP, RELEASED, Machine, create_switch
+from harness import strongroom
+from harness.namespaces import SWITCH_ADDRESS, create_switch
+from harness.servers import INIT, KIT, STRONGROOM
+from machine import RELEASED, InstalledServer
 from name_server import NameServer
 from report import log, require
 
@@ -26,7 +28,7 @@ ANSWERS = [KIT, ["--token-file", "token"], ["--admin-password-file", "admin-pass
 @functools.cache
 def answers(*command):
     """The options of this command that answer its prompts."""
-    usage = execute([*command, "--help"], 60).output
+    usage = invoke([*command, "--help"], 60).output
     return [word for option in ANSWERS if option[0] in usage.split() for word in option]
 
 
@@ -40,7 +42,7 @@ class ServerCluster(Deployment):
     def __init__(self, random):
         super().__init__()
         create_switch()
-        self.name_server = NameServer(LAPTOP)
+        self.name_server = NameServer(SWITCH_ADDRESS)
         self.machines, self.machine_count = {}, 0
         self.has_names = random.random() < 0.75
         self.is_mixed = random.random() < 0.3 and bool(RELEASED)
@@ -64,7 +66,7 @@ class ServerCluster(Deployment):
         self.machine_count += 1
         name = f"hsm{self.machine_count}.test" if self.has_names else None
         program = program or (RELEASED if self.is_mixed and random.random() < 0.6 else STRONGROOM)
-        machine = Machine(self.machine_count, name, program, ["--backup-to", "backups"], disk)
+        machine = InstalledServer(self.machine_count, name, program, ["--backup-to", "backups"], disk)
         if not disk:
             self.machines[machine.address] = machine
             self.name_server.addresses[machine.name] = machine.address
@@ -83,7 +85,7 @@ class ServerCluster(Deployment):
 
     def fetch_backup(self, made_after):
         file = f"{made_after}.backup"
-        if execute(["backup", "fetch", "--out", file, "--dir", self.directory], 15).code == 0:
+        if invoke(["backup", "fetch", "--out", file, "--dir", self.directory], 15).code == 0:
             self.backup = (file, made_after)
 
     def discover(self):
@@ -127,15 +129,15 @@ class ServerCluster(Deployment):
         known = {hsm["hsm_id"] for hsm in json.loads(Path(self.directory, "region.json").read_text())["hsms"]}
         if not any(hsm.id in known and hsm.may_have_keys() for hsm in self.members):
             answering = [hsm for hsm in self.members if hsm.may_have_keys()]
-            result = execute(["init", *answering, "--dir", self.directory, *INIT], 60)
+            result = invoke(["init", *answering, "--dir", self.directory, *INIT], 60)
             log(f"    the directory is outdated; init {' '.join(map(str, answering))}: {result}")
 
     def finish(self):
         """The servers' archive verifies, once the members' last records are in it."""
         ca = ["--ca", f"{self.directory}/customerCA.crt"]
         ca += [f"--former-ca={it}" for it in Path(self.directory).glob("former-customerCA.crt")]
-        export = execute(["audit", "export", "--archive", "backups/audit", *ca], 60, env=self.admin_environment())
+        export = invoke(["audit", "export", "--archive", "backups/audit", *ca], 60, env=self.admin_environment())
         require("3", export.code == 0, f"`audit export` fails:\n{export.output}")
         excused = [hsm.id for hsm in self.hsms.values() if hsm.has_lost_records or not hsm.current_at]
-        result = execute(["audit", "verify", "backups/audit", *ca, *(f"--allow-missing={it}" for it in excused)], 60)
+        result = invoke(["audit", "verify", "backups/audit", *ca, *(f"--allow-missing={it}" for it in excused)], 60)
         require("3", result.code == 0, f"the audit archive does not verify:\n{result.output}")

@@ -7,7 +7,7 @@ from pathlib import Path
 import common_actions
 import people_commands
 import rehearsals
-from command import Command, run
+from command import Command, run_command
 from common_actions import removal
 from deployment import Fault
 from harness.servers import STRONGROOM
@@ -202,7 +202,7 @@ def restore(cluster, random):
 
     def after(result):
         if result.code is None:
-            again = run(cluster, command, cluster.directory, 120)
+            again = run_command(cluster, command, cluster.directory, 120)
             require("3", again.code == 0, f"the repeated `restore` fails:\n{again.output}")
         if cluster.client_config().exists() and cluster.ledger.application.poll() is not None:
             shutil.copy("recovery-kit", cluster.directory)

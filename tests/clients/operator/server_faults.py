@@ -8,10 +8,12 @@ import time
 from pathlib import Path
 
 import common_actions
-from command import execute
+from command import invoke
 from deployment import Fault
+from harness import shell
+from harness.namespaces import send
 from harness.servers import STRONGROOM
-from processes import drop_packets, send, services, shell
+from processes import drop_packets, services
 from report import require_soon
 
 
@@ -33,8 +35,8 @@ def power_off(cluster, random):
 
 def freeze(cluster, random):
     if machine := victim(cluster, random):
-        machine.freeze()
-        return Fault(f"{machine} is frozen", machine.thaw, machine.address, hides=True, steps_left=1)
+        machine.namespace.freeze()
+        return Fault(f"{machine} is frozen", machine.namespace.thaw, machine.address, hides=True, steps_left=1)
 
 
 def cut_off(cluster, random):
@@ -51,7 +53,7 @@ def block_peers(cluster, random):
 def crash(cluster, random):
     kind = random.choice(["hsm", "kms", "kmip"])
     if machine := victim(cluster, random):
-        send(machine.pids() & set(services(kind)), signal.SIGKILL)
+        send(machine.namespace.pids() & set(services(kind)), signal.SIGKILL)
         return f"the process `{kind}` of {machine} is killed"
 
 
@@ -97,10 +99,10 @@ def clone(cluster, random):
         config = json.loads(Path("probe.json").read_text())
         config["clusters"][0]["cluster"]["servers"] = [{"hostname": copy.address, "port": 2223, "enable": True}]
         Path("clone.json").write_text(json.dumps(config))
-        return execute(["cloudhsm-cli", "user", "list"], 10, env={"STRONGROOM_CONFIG": os.path.abspath("clone.json")}).code == 0
+        return invoke(["cloudhsm-cli", "user", "list"], 10, env={"STRONGROOM_CONFIG": os.path.abspath("clone.json")}).code == 0
 
     def is_unreported():
-        return copy.address not in execute(["status", "--dir", cluster.directory], 20).output
+        return copy.address not in invoke(["status", "--dir", cluster.directory], 20).output
 
     def remove():
         copy.kill()

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from command import Interruption, kill_with
 from deployment import Deployment
+from harness import shell
 from harness.servers import KIT
 from procedures import runs
-from processes import shell
 
 DIR = f"--dir {Deployment.directory}"
 OWNER = f"{DIR} {' '.join(KIT)}"

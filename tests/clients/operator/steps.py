@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import cures
 import procedures
-from command import Interruption, execute, kill_with, run
+from command import Interruption, invoke, kill_with, run_command
 from report import ENFORCED, log, require, require_soon
 
 
@@ -47,7 +47,7 @@ def prepare(deployment, command):
 
 
 def attempt(deployment, command, directory=None, interruption=None):
-    result = run(deployment, command, directory or deployment.directory, time_limit(deployment, command), interruption)
+    result = run_command(deployment, command, directory or deployment.directory, time_limit(deployment, command), interruption)
     command.after(result)
     return result
 
@@ -172,7 +172,7 @@ def check_health(deployment):
         return
     require_soon("4", contradiction, "`status --ready` ")
     if deployment.has_copies and is_any_down():
-        doctor = execute(["doctor", "--dir", deployment.directory], 8)
+        doctor = invoke(["doctor", "--dir", deployment.directory], 8)
         # An interrupted command may have removed that server meanwhile.
         require("4", doctor.code != 0 or not is_any_down(), f"`doctor` succeeds while a server is down:\n{doctor.output}")
 

@@ -2,8 +2,8 @@
 
 import shutil
 
+from harness import shell
 from procedures import runs
-from processes import shell
 
 
 @runs("kmip rotate-ca")

@@ -5,12 +5,11 @@ from pathlib import Path
 
 import common_actions
 import up_procedures
-from command import Command, execute
+from command import Command, invoke
 from common_actions import removal
 from gateways import GatewayClients
-from harness.servers import strongroom
+from harness import shell, strongroom
 from local_region import LocalRegion
-from processes import shell
 from report import log
 
 
@@ -55,8 +54,8 @@ def shrink_a_copy(region, random):
     def call(seconds):
         # A file may vanish while it is copied.
         shell(f"cp -a {region.directory} copy || true")
-        result = execute(["up", "--hsms", "1", "--dir", "copy"], 15)
-        execute(["down", "--dir", "copy"], 30)
+        result = invoke(["up", "--hsms", "1", "--dir", "copy"], 15)
+        invoke(["down", "--dir", "copy"], 30)
         shutil.rmtree("copy")
         return result
 

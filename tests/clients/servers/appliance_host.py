@@ -10,8 +10,9 @@ from hashlib import sha256
 from pathlib import Path
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from harness.servers import Server, reported, wait_for
-from swtpm import Tpm
+from harness import run, wait_for
+from harness.servers import Server, reported
+from servers.swtpm import Tpm
 
 PCRS = "sha256:2,4,9,12,15"
 
@@ -34,15 +35,13 @@ class Image(MeasuredImage):
         super().__init__(file)
 
 
-class Machine(Tpm):
+class ApplianceTpm(Tpm):
+    """The TPM that identifies an appliance's machine: `hash` is what --machine takes."""
+
     def __init__(self, name):
         super().__init__(name)
         self.run("tpm2_createek -G ecc -c ek -f der -u ek.der; tpm2_flushcontext -t")
         self.hash = sha256(self.read("ek.der")).hexdigest()
-
-    def run(self, script):
-        ran = self.tools(script)
-        assert ran.returncode == 0, ran.stderr
 
     def read(self, name):
         return Path(self.state, name).read_bytes()
@@ -125,8 +124,8 @@ class Bucket(http.server.ThreadingHTTPServer):
 
     def __init__(self, key_id):
         host = f"{os.environ['NETWORK']}.255"
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=s3",
-                        "-addext", f"subjectAltName=IP:{host}", "-keyout", "s3.key", "-out", "s3.crt"], check=True, capture_output=True)
+        run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=s3",
+            "-addext", f"subjectAltName=IP:{host}", "-keyout", "s3.key", "-out", "s3.crt")
         super().__init__((host, 9443), BucketHandler)
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain("s3.crt", "s3.key")

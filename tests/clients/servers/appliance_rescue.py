@@ -2,14 +2,11 @@
 
 import json
 import os
-import sys
 from pathlib import Path
 
-from appliance_host import Appliance, Bucket, Image, Machine, claim_options
-from harness.servers import ADMIN_PIN, INIT, KIT, OWNER, USER_PIN, Server, attempt, cli, labels, make_key, refused, reported, status, strongroom
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish  # noqa: E402
+from appliance_host import Appliance, ApplianceTpm, Bucket, Image, claim_options
+from harness import attempt, case, finish, refused, strongroom
+from harness.servers import ADMIN_PIN, INIT, KIT, OWNER, USER_PIN, Server, cli, labels, make_key, reported, status
 
 
 def back_up(directory):
@@ -25,7 +22,7 @@ def was_on_ordinary_server():
     return status("prod")["appliances"]["was-on-ordinary-server"]
 
 
-bucket, appliance, ordinary = Bucket("KEY"), Appliance(Machine("first"), Image(1)), Server()
+bucket, appliance, ordinary = Bucket("KEY"), Appliance(ApplianceTpm("first"), Image(1)), Server()
 Path("credentials").write_text("[default]\naws_access_key_id = KEY\naws_secret_access_key = secret\n")
 strongroom("init", appliance, "--dir", "prod", *INIT, *claim_options(appliance), "--backup-to", "s3://site/prod",
            "--aws-credentials-file", "credentials", "--s3-endpoint", bucket.url, "--s3-ca-file", "s3.crt")

@@ -12,12 +12,10 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from appliance_host import Appliance, Bucket, Image, Machine, claim_options
-from harness.servers import (INIT, IS_FULL, KIT, MODULE, OWNER, STARTED, STRONGROOM, USER_PIN, Server, assert_healthy, attempt, killed_at, labels,
-                     make_key, problems, refused, reported, status, strongroom, wait_for, wait_for_backup)
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish  # noqa: E402
+from appliance_host import Appliance, ApplianceTpm, Bucket, Image, claim_options
+from harness import IS_FULL, attempt, case, finish, refused, strongroom, wait_for
+from harness.servers import (INIT, KIT, MODULE, OWNER, STARTED, STRONGROOM, USER_PIN, Server, assert_healthy, killed_at, labels, make_key,
+                             problems, reported, status, wait_for_backup)
 
 SECRET = "the-secret-of-the-bucket"
 
@@ -62,7 +60,7 @@ signal.signal(signal.SIGALRM, give_up)
 signal.alarm(900 if IS_FULL else 180)
 bucket, image, newer = Bucket("FIRSTKEY"), Image(1), Image(2)
 SETTINGS = ["--backup-to", "s3://site/prod", *credentials("FIRSTKEY"), "--s3-endpoint", bucket.url, "--s3-ca-file", "s3.crt"]
-first, second, ordinary = Appliance(Machine("first"), image), Appliance(Machine("second"), image), Server()
+first, second, ordinary = Appliance(ApplianceTpm("first"), image), Appliance(ApplianceTpm("second"), image), Server()
 
 with case("nothing is claimed without the right machine, image and settings"):
     init = ["init", first, "--dir", "prod", *INIT]
@@ -200,7 +198,7 @@ from s3 import AWS, start_s3  # noqa: E402
 
 start_s3()
 MOTO = ["--s3-endpoint", AWS["AWS_ENDPOINT_URL_S3"], *credentials(AWS["AWS_ACCESS_KEY_ID"], AWS["AWS_SECRET_ACCESS_KEY"])]
-machines = [first.machine, second.machine, Machine("third"), Machine("fourth")]
+machines = [first.machine, second.machine, ApplianceTpm("third"), ApplianceTpm("fourth")]
 
 
 def boot(numbers, with_image):

@@ -7,27 +7,19 @@ import json
 import os
 import re
 import socket
-import subprocess
-import sys
 import threading
 from pathlib import Path
 
-import harness
-from harness.servers import INIT, USER_PIN, Server, attempt, cli, labels, make_key, status, strongroom, wait_for
 import messages
+from harness import attempt, finish, run, shell, strongroom, wait_for
+from harness.namespaces import enter_namespaces
+from harness.servers import INIT, USER_PIN, Server, cli, labels, make_key, status
 
-if os.getpid() != 1:
-    namespaces = ["--map-root-user", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    os.execvp("unshare", ["unshare", *namespaces, sys.executable, *sys.argv])
-
+enter_namespaces("--map-root-user")
 WORK, PACKAGES = Path.cwd(), Path(os.environ["PACKAGES"])
 # An ELF header of 64 bits for machine 183, and the bits of it that count.
 MAGIC = r"\x7fELF\x02\x01\x01" + r"\x00" * 9 + r"\x02\x00\xb7\x00"
 MASK = r"\xff" * 7 + r"\x00" + r"\xff" * 8 + r"\xfe\xff\xff\xff"
-
-
-def sh(script):
-    subprocess.run(["sh", "-ec", script], check=True)
 
 
 def script(name, text):
@@ -39,9 +31,9 @@ def script(name, text):
 
 def unpack_image(architecture):
     [archive], root = PACKAGES.glob(f"*-image-{architecture}.tar"), WORK / architecture
-    [manifest] = json.loads(subprocess.check_output(["tar", "-xOf", archive, "manifest.json"]))
+    [manifest] = json.loads(run("tar", "-xOf", archive, "manifest.json"))
     [layer] = manifest["Layers"]
-    sh(f"mkdir {root}; tar -xOf {archive} {layer} | tar -C {root} --no-same-owner -xz")
+    shell(f"mkdir {root}; tar -xOf {archive} {layer} > layer.tgz; tar -C {root} --no-same-owner -xzf layer.tgz")
     assert b"release version 2.28" in (root / "lib64/libc.so.6").read_bytes()
     return root
 
@@ -58,9 +50,9 @@ def serve_dns(listener, label, address):
 
 
 arm_root, x86_root = unpack_image("arm64"), unpack_image("amd64")
-sh(f"""ip link set lo up; mkdir binfmt; mount -t binfmt_misc binfmt_misc binfmt
-       mkdir -p {x86_root}/proc {x86_root}/dev {x86_root}{WORK}
-       mount --bind {WORK} {x86_root}{WORK}; mount --rbind /proc {x86_root}/proc; mount --rbind /dev {x86_root}/dev""")
+shell(f"""mkdir binfmt; mount -t binfmt_misc binfmt_misc binfmt
+          mkdir -p {x86_root}/proc {x86_root}/dev {x86_root}{WORK}
+          mount --bind {WORK} {x86_root}{WORK}; mount --rbind /proc {x86_root}/proc; mount --rbind /dev {x86_root}/dev""")
 # A script, since the program starts itself again without qemu's variables. Flag P passes the program's name.
 qemu = script("qemu", f'file=$1 name=$2; shift 2; exec /usr/bin/qemu-aarch64 -L {arm_root} -0 "$name" "$file" "$@"')
 Path("binfmt/register").write_text(f":arm64:M::{MAGIC}:{MASK}:{qemu}:P")
@@ -69,14 +61,14 @@ X86 = script("x86", f'exec unshare --root={x86_root} --wd={WORK} /usr/bin/strong
 for variable in [name for name in os.environ if name.lower().endswith("_proxy")]:
     del os.environ[variable]
 
-harness.STRONGROOM = ARM
+os.environ["STRONGROOM"] = ARM
 answers = strongroom("self-test")
 assert re.search(r"tests of \d{2,} mechanisms passed", answers), answers
 print(answers, end="")
 
 # Each library finds all of its symbols. The loader only warns of one that it can't load.
 [archive], [layer] = PACKAGES.glob("strongroom-[0-9]*-linux-aarch64.tar.gz"), PACKAGES.glob("*-lambda-aarch64.zip")
-sh(f"tar -xzf {archive} --strip-components=1 --wildcards '*/libstrongroom_softhsm2.so'; python3 -m zipfile -e {layer} layer")
+shell(f"tar -xzf {archive} --strip-components=1 --wildcards '*/libstrongroom_softhsm2.so'; python3 -m zipfile -e {layer} layer")
 libraries = [*WORK.glob("lib/strongroom/*.so"), *WORK.glob("layer/lib/*.so")]
 assert len(libraries) == 4, libraries
 for library in libraries:
@@ -90,7 +82,7 @@ strongroom("down", "--dir", "region")
 print("arm64 made a region and signed")
 
 servers = [Server()]
-harness.STRONGROOM = X86
+os.environ["STRONGROOM"] = X86
 servers += [Server(), Server()]
 arm, first, second = servers
 # Each image's C library must find one name in its hosts file, and one in DNS.
@@ -103,12 +95,12 @@ for root in (arm_root, x86_root):
 strongroom("init", arm, "in-hosts.test", "in-dns.test", "--dir", "prod", *INIT)
 cli("prod", USER_PIN, "key", "generate-asymmetric-pair", "ec", "--curve", "secp256r1", "--public-label", "public",
     "--private-label", "private", "--private-attributes", "sign=true", "--public-attributes", "verify=true")
-harness.STRONGROOM = ARM
+os.environ["STRONGROOM"] = ARM
 wait_for("arm64 resolves both names", lambda: [it.get("condition") for it in status("prod")["hsms"]] == ["serving"] * 3)
 assert labels("prod") == {"public", "private"}
 
 # Without one x86-64 server, each change needs the arm64 one for a majority.
-harness.STRONGROOM = X86
+os.environ["STRONGROOM"] = X86
 first.stop()
 make_key("prod", "by-two-architectures")
 first.start()
@@ -133,4 +125,4 @@ arm.stop()
 wait_for("two serve", lambda: [it.get("condition") for it in status("prod")["hsms"]].count("serving") == 2)
 verified = cli("prod", USER_PIN, "crypto", "verify", *ECDSA, "attr.label=public", "--signature", signature)
 assert "verified successfully" in verified["message"], verified
-print("arm64: done")
+finish("arm64")

@@ -6,20 +6,20 @@ It prints a line of JSON for each number of keys in its arguments.
 import json
 import os
 import statistics
-import subprocess
 import sys
 import threading
 import time
 from pathlib import Path
 
 import PyKCS11
-from harness.servers import INIT, MODULE, USER_PIN, Server, pkcs11_session, status, strongroom, wait_for
+from harness import run, strongroom, wait_for
+from harness.servers import INIT, MODULE, USER_PIN, Server, pkcs11_session, status
 
 IDLE_SECONDS, BUSY_SECONDS_MIN = 5, 30
 
 
 def bench(*arguments):
-    return subprocess.run([os.environ["BENCH"], *map(str, arguments), MODULE, USER_PIN], check=True, stdout=subprocess.PIPE).stdout
+    return run(os.environ["BENCH"], *arguments, MODULE, USER_PIN)
 
 
 def of_processes(name):

@@ -1,15 +1,11 @@
 """Backups follow changes, displace no others, and show what a lost site would lose."""
 
 import shutil
-import sys
 from pathlib import Path
 
-from harness.servers import (INIT, KIT, OWNER, Server, labels, make_key, problems, refused, status, strongroom, wait_for,
-                     wait_for_backup)
 import messages
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish
+from harness import case, finish, refused, strongroom, wait_for
+from harness.servers import INIT, KIT, OWNER, Server, labels, make_key, problems, status, wait_for_backup
 
 DIR = ["--dir", "prod"]
 

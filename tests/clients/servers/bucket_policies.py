@@ -8,16 +8,13 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import time
 from collections import Counter
 from pathlib import Path
 
 import boto3
-from harness.servers import INIT, KIT, Server, assert_restarts_and_restores, attempt, labels, make_key, problems, refused, status, strongroom, wait_for, wait_for_backup
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish  # noqa: E402
+from harness import attempt, case, finish, refused, run, strongroom, wait_for
+from harness.servers import INIT, KIT, Server, assert_restarts_and_restores, labels, make_key, problems, status, wait_for_backup
 
 HOST, PROGRAMS = f"{os.environ['NETWORK']}.255", Path(os.environ["MINIO"])
 MANUAL = (Path(__file__).resolve().parents[3] / "docs/manual/operate/backup-storage.md").read_text()
@@ -30,7 +27,7 @@ DESTINATION = ["--backup-to", "s3://site/hsm"]
 
 
 def mc(*arguments):
-    subprocess.run([PROGRAMS / "mc", "--config-dir", "mc", "--insecure", *arguments], check=True, capture_output=True)
+    return run(PROGRAMS / "mc", "--config-dir", "mc", "--insecure", *arguments)
 
 
 def allow(without=None, *more):
@@ -65,15 +62,14 @@ def make_key_and_wait(folder, label):
 
 def requests():
     """How many of each kind MinIO has served."""
-    text = subprocess.run([PROGRAMS / "mc", "--config-dir", "mc", "--insecure", "admin", "prometheus", "metrics", "local", "api", "--api-version", "v3"],
-                          check=True, capture_output=True, text=True).stdout
+    text = mc("admin", "prometheus", "metrics", "local", "api", "--api-version", "v3")
     return Counter({name.lower(): int(float(count)) for name, count in re.findall(r'^minio_api_requests_total{name="(\w+)".*} (\S+)$', text, re.M)})
 
 
 os.environ["no_proxy"] = "*"
 os.mkdir("certs")
-subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=storage", "-addext", f"subjectAltName=IP:{HOST}",
-                "-keyout", "certs/private.key", "-out", "certs/public.crt"], check=True, capture_output=True)
+run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=storage", "-addext", f"subjectAltName=IP:{HOST}",
+    "-keyout", "certs/private.key", "-out", "certs/public.crt")
 minio = subprocess.Popen([PROGRAMS / "minio", "server", "--certs-dir", "certs", "--address", f"{HOST}:9000", "data"], stdout=subprocess.DEVNULL,
                          stderr=subprocess.DEVNULL, env={**os.environ, "MINIO_ROOT_USER": "root", "MINIO_ROOT_PASSWORD": ROOT_SECRET, "MINIO_BROWSER": "off",
                                                          "MINIO_UPDATE": "off", "MINIO_KMS_SECRET_KEY": "key:" + "A" * 43 + "="})

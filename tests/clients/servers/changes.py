@@ -6,9 +6,9 @@ import os
 import shutil
 from pathlib import Path
 
-from harness.servers import (INIT, KIT, OWNER, Server, assert_healthy, attempt, cli, labels, make_key, refused, status,
-                     strongroom, wait_for)
 import messages
+from harness import attempt, finish, refused, strongroom, wait_for
+from harness.servers import INIT, KIT, OWNER, Server, assert_healthy, cli, labels, make_key, status
 
 
 def pins():
@@ -73,4 +73,4 @@ for _ in range(5):
 wait_for("it is counted", lambda: sealed.metric("strongroom_hsm_locked_users") == 1)
 strongroom("unlock", "admin", "--dir", "prod", *KIT)
 cli("prod", "admin:admin-password", "cluster", "security-group", "set", "--networks", "any")
-print("changes: done")
+finish("changes")

@@ -9,8 +9,9 @@ import urllib.parse
 import urllib.request
 from pathlib import Path
 
-from harness.servers import INIT, STRONGROOM, Server, refused, reported, status, strongroom, wait_for
 import messages
+from harness import finish, refused, strongroom, wait_for
+from harness.servers import INIT, STRONGROOM, Server, reported, status
 
 browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
 
@@ -81,4 +82,4 @@ try:
     assert console.wait() == 0
 finally:
     console.kill()
-print("console: done")
+finish("console")

@@ -7,19 +7,16 @@ import json
 import os
 import pty
 import subprocess
-import sys
 from pathlib import Path
 
 import boto3
 import PyKCS11
-from harness.servers import (ADMIN_PIN, INIT, IS_FULL, KIT, MODULE, OWNER, STRONGROOM, USER_PIN, Server, attempt, cli, labels, make_key,
-                     pkcs11_session, refused, reported, strongroom, wait_for, wait_for_backup)
+from approvals import Approvers, ask
+from harness import IS_FULL, attempt, case, execute, finish, refused, strongroom, wait_for
+from harness.servers import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, STRONGROOM, USER_PIN, Server, cli, labels, make_key, pkcs11_session, reported,
+                             wait_for_backup)
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from approvals import Approvers, ask  # noqa: E402
-from cases import case, finish  # noqa: E402
 
 BOB_PIN = "bob:user-password"
 PLAIN_KEYS = ["pay", "web", "rotated", "seed"]
@@ -36,7 +33,7 @@ def environment(pin):
     return {"CLOUDHSM_ROLE": "admin" if pin.startswith("admin:") else "crypto-user", "CLOUDHSM_PIN": pin}
 
 
-def run(line, pin=USER_PIN):
+def run_cli(line, pin=USER_PIN):
     return cli("prod", pin, *line.split())
 
 
@@ -45,16 +42,16 @@ def fails(words, line, pin=USER_PIN):
 
 
 def shown(label, pin=USER_PIN):
-    return run(f"key list --verbose --filter attr.label={label} version=all", pin)["matched_keys"]
+    return run_cli(f"key list --verbose --filter attr.label={label} version=all", pin)["matched_keys"]
 
 
 def delete(label):
     for key in shown(label):
-        run(f"key delete --filter key-reference={key['key-reference']}")
+        run_cli(f"key delete --filter key-reference={key['key-reference']}")
 
 
 def deleted(pin=USER_PIN):
-    return [key["attributes"]["label"] for key in run("key list-deleted --max-items 100", pin)["matched_keys"]]
+    return [key["attributes"]["label"] for key in run_cli("key list-deleted --max-items 100", pin)["matched_keys"]]
 
 
 def interactive(name, role, password):
@@ -79,10 +76,9 @@ def destroy_kmip_object():
 
 
 def openssl_signs():
-    command = ["openssl", "dgst", "-sha256", "-sign", "web.key", "-out", "signature", "openssl.cnf"]
-    signed = subprocess.run(command, env={**os.environ, "OPENSSL_CONF": "openssl.cnf", "CLOUDHSM_PIN": USER_PIN}, capture_output=True)
-    command = ["openssl", "dgst", "-sha256", "-verify", "web.pub", "-signature", "signature", "openssl.cnf"]
-    return signed.returncode == 0 and subprocess.run(command, capture_output=True).returncode == 0
+    dgst = ["openssl", "dgst", "-sha256"]
+    signed = execute(*dgst, "-sign", "web.key", "-out", "signature", "openssl.cnf", env={"OPENSSL_CONF": "openssl.cnf", "CLOUDHSM_PIN": USER_PIN})
+    return signed.returncode == 0 and execute(*dgst, "-verify", "web.pub", "-signature", "signature", "openssl.cnf").returncode == 0
 
 
 def find(label):
@@ -90,7 +86,7 @@ def find(label):
 
 
 def xpub():
-    return run("key derive bip32 --filter attr.label=seed --path m/84h/0h/0h --curve secp256k1 --public-label a --private-label b "
+    return run_cli("key derive bip32 --filter attr.label=seed --path m/84h/0h/0h --curve secp256k1 --public-label a --private-label b "
                "--session")["public_key"]["attributes"]["xpub"]
 
 
@@ -121,7 +117,7 @@ def delete_all():
 
 def undelete_all():
     for label in PLAIN_KEYS:
-        run(f"key undelete --filter key-reference={descriptions[label][0]['key-reference']}")
+        run_cli(f"key undelete --filter key-reference={descriptions[label][0]['key-reference']}")
     assert json.loads(strongroom("kmip", "undelete", kmip_id, *PROD))["names"] == ["disk"]
 
 
@@ -147,38 +143,38 @@ servers = [Server("--backup-to", "backups") for _ in range(3 if IS_FULL else 1)]
 strongroom("init", *servers, "--dir", "prod", *INIT, "--kit", "kit", "--kms", "--kmip")
 os.environ["STRONGROOM_CONFIG"] = os.path.abspath("prod/client.json")
 for name in ["bob", "carol"]:
-    run(f"user create --username {name} --role crypto-user --password user-password", ADMIN_PIN)
+    run_cli(f"user create --username {name} --role crypto-user --password user-password", ADMIN_PIN)
 back_up("empty.backup")
 for label in ["pay", "rotated"]:
-    run(f"key generate-symmetric aes --label {label} --key-length-bytes 32 --attributes encrypt=true decrypt=true extractable=false")
-run("key share --filter attr.label=pay --username bob --role crypto-user")
-run("key tag --filter attr.label=pay --tags team=hr")
-run("key set-policy --filter attr.label=pay --mechanisms CKM_AES_ECB")
-run("key generate-asymmetric-pair ec --curve prime256v1 --public-label web-public --private-label web --private-attributes sign=true")
-run("key generate-file --encoding reference-pem --path web.key --filter attr.label=web")
-run("key generate-file --encoding pem --path web.pub --filter attr.label=web-public")
-run("key generate-symmetric generic-secret --label seed --key-length-bytes 32 --attributes derive=true extractable=false")
+    run_cli(f"key generate-symmetric aes --label {label} --key-length-bytes 32 --attributes encrypt=true decrypt=true extractable=false")
+run_cli("key share --filter attr.label=pay --username bob --role crypto-user")
+run_cli("key tag --filter attr.label=pay --tags team=hr")
+run_cli("key set-policy --filter attr.label=pay --mechanisms CKM_AES_ECB")
+run_cli("key generate-asymmetric-pair ec --curve prime256v1 --public-label web-public --private-label web --private-attributes sign=true")
+run_cli("key generate-file --encoding reference-pem --path web.key --filter attr.label=web")
+run_cli("key generate-file --encoding pem --path web.pub --filter attr.label=web-public")
+run_cli("key generate-symmetric generic-secret --label seed --key-length-bytes 32 --attributes derive=true extractable=false")
 Path("openssl.cnf").write_text("openssl_conf = init\n[init]\nproviders = all\n[all]\ndefault = default_provider\nstrongroom = ours\n"
                                f"[default_provider]\nactivate = 1\n[ours]\nactivate = 1\nmodule = {MODULE.with_name('libstrongroom_ossl.so')}\n")
 program = pkcs11_session(MODULE, USER_PIN)
 [pay], [first_version] = find("pay"), find("rotated")
 pay_ciphertext, old_ciphertext = program.encrypt(pay, b"this is a salary", ECB), program.encrypt(first_version, b"by first version", ECB)
 for _ in range(2):
-    run("key rotate --filter attr.label=rotated")
+    run_cli("key rotate --filter attr.label=rotated")
 assert reported("kmip", "client", "add", "db", "--may-fetch", "--out", "db", *PROD)["may-fetch"]
 with kmip() as kmip_client:
     kmip_id = kmip_client.create(enums.CryptographicAlgorithm.AES, 256, name="disk")
 account, disk_key, descriptions = xpub(), kmip_value(), {label: shown(label) for label in ALL_LABELS}
 
 with case("deleted_keys_are_gone_at_once_and_come_back_whole"):
-    assert run("cluster deletion-policy show") == {"keep": "7d"}
+    assert run_cli("cluster deletion-policy show") == {"keep": "7d"}
     delete_all()
     assert sorted(deleted()) == ["pay", "rotated", "rotated", "rotated", "seed", "web", "web-public"] and not deleted(BOB_PIN)
     assert [it["id"] for it in json.loads(strongroom("kmip", "list-deleted", *PROD))] == [kmip_id]
     assert servers[0].metric("strongroom_hsm_deleted_keys") == 8
     make_key("prod", "pay")
     fails("has the same label", "key undelete --filter attr.label=pay")
-    run("key set-attribute --filter attr.label=pay --name label --value newer")
+    run_cli("key set-attribute --filter attr.label=pay --name label --value newer")
     fails("No deleted key matches", "key undelete --filter attr.label=pay", BOB_PIN)
     undelete_all()
     assert_keys_are_whole()
@@ -186,38 +182,37 @@ with case("deleted_keys_are_gone_at_once_and_come_back_whole"):
 
 with case("terminal_shows_until_when"):
     reader, terminal = pty.openpty()
-    subprocess.run([STRONGROOM, "cloudhsm-cli", "key", "delete", "--filter", "attr.label=newer"], stdout=terminal, stderr=terminal,
-                   env={**os.environ, **environment(USER_PIN)}, check=True)
-    [key] = run("key list-deleted")["matched_keys"]
+    strongroom("cloudhsm-cli", "key", "delete", "--filter", "attr.label=newer", stdout=terminal, stderr=terminal, env=environment(USER_PIN))
+    [key] = run_cli("key list-deleted")["matched_keys"]
     assert f"key undelete --filter key-reference={key['key-reference']}" in os.read(reader, 4096).decode()
     fails("admin", "key purge --filter attr.label=newer")
-    run("key purge --filter attr.label=newer", ADMIN_PIN)
+    run_cli("key purge --filter attr.label=newer", ADMIN_PIN)
     assert not deleted(ADMIN_PIN)
 
 with case("deleted_user_returns_with_its_shares_and_deleted_keys"):
-    run("key generate-symmetric aes --label bobs --key-length-bytes 32", BOB_PIN)
-    run("key delete --filter attr.label=bobs", BOB_PIN)
-    run("user delete --username bob --role crypto-user", ADMIN_PIN)
-    run("user create --username bob --role crypto-user --password user-password", ADMIN_PIN)
+    run_cli("key generate-symmetric aes --label bobs --key-length-bytes 32", BOB_PIN)
+    run_cli("key delete --filter attr.label=bobs", BOB_PIN)
+    run_cli("user delete --username bob --role crypto-user", ADMIN_PIN)
+    run_cli("user create --username bob --role crypto-user --password user-password", ADMIN_PIN)
     assert not deleted(BOB_PIN) and not shown("pay", BOB_PIN)
     fails("user undelete", "key undelete --filter attr.label=bobs", ADMIN_PIN)
     fails("--new-username", "user undelete --username bob --role crypto-user --password user-password", ADMIN_PIN)
-    run("user undelete --username bob --role crypto-user --password user-password --new-username robert", ADMIN_PIN)
-    run("key undelete --filter attr.label=bobs", "robert:user-password")
+    run_cli("user undelete --username bob --role crypto-user --password user-password --new-username robert", ADMIN_PIN)
+    run_cli("key undelete --filter attr.label=bobs", "robert:user-password")
     assert {"pay", "bobs"} <= labels("prod", "robert:user-password")
 
 with case("keys_get_a_new_owner"):
     fails("--keys-to", "user delete --username robert --role crypto-user", ADMIN_PIN)
-    run("user delete --username robert --role crypto-user --keys-to bob", ADMIN_PIN)
+    run_cli("user delete --username robert --role crypto-user --keys-to bob", ADMIN_PIN)
     assert "bobs" in labels("prod", BOB_PIN)
-    run("key share --filter attr.label=pay --username bob --role crypto-user")
+    run_cli("key share --filter attr.label=pay --username bob --role crypto-user")
     descriptions["pay"] = shown("pay")
     for label in PLAIN_KEYS:
-        moved = run(f"key transfer --filter attr.label={label} --username carol")["key-references"]
+        moved = run_cli(f"key transfer --filter attr.label={label} --username carol")["key-references"]
         expected = descriptions[label] + descriptions.get(f"{label}-public", [])
         assert sorted(moved) == sorted(key["key-reference"] for key in expected) and not shown(label)
         assert label != "pay" or shown(label, BOB_PIN)
-        run(f"key transfer --filter attr.label={label} --username crypto_user", ADMIN_PIN)
+        run_cli(f"key transfer --filter attr.label={label} --username crypto_user", ADMIN_PIN)
     assert_keys_are_whole()
 
 with case("kms_key_of_a_lost_site_is_rescued"):
@@ -252,8 +247,8 @@ with case("destroyed_keys_are_found_and_rescued"):
     back_up("older.backup")
     delete("seed")
     refused("key undelete", *rescue(), "--label", "seed")
-    run("key undelete --filter attr.label=seed")
-    run("cluster deletion-policy set --keep 0", ADMIN_PIN)
+    run_cli("key undelete --filter attr.label=seed")
+    run_cli("cluster deletion-policy set --keep 0", ADMIN_PIN)
     delete_all()
     assert not deleted()
     wait_for_backup("prod")
@@ -274,15 +269,15 @@ with case("destroyed_keys_are_found_and_rescued"):
     assert "Nothing was changed" in strongroom(*rescue(), *wanted)
 
 with case("period_ends"):
-    run("cluster deletion-policy set --keep 7d", ADMIN_PIN)
+    run_cli("cluster deletion-policy set --keep 7d", ADMIN_PIN)
     delete("seed")
-    run("cluster deletion-policy set --keep 1s", ADMIN_PIN)
+    run_cli("cluster deletion-policy set --keep 1s", ADMIN_PIN)
     delete("rotated")
     wait_for("the end of the short period", lambda: deleted() == ["seed"], 30)
 
 with case("admin_needs_the_quorums"):
     approvers = Approvers(".")
-    run("user create --username second --role admin --password admin-password", ADMIN_PIN)
+    run_cli("user create --username second --role admin --password admin-password", ADMIN_PIN)
     for name in ["second", "admin"]:
         approvers.register(admin := interactive(name, "admin", "admin-password"), name)
     for service in ["user", "cluster"]:

@@ -5,15 +5,12 @@ import os
 import re
 import shlex
 import shutil
-import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from harness.servers import (ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, assert_restarts_and_restores, attempt, cli, labels, make_key,
-                     pkcs11_session, problems, refused, refused_as, reported, status, strongroom, wait_for, wait_for_backup)
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish  # noqa: E402
+from harness import attempt, case, finish, refused, strongroom, wait_for
+from harness.servers import (ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, assert_restarts_and_restores, cli, labels,
+                             make_key, pkcs11_session, problems, refused_as, reported, status, wait_for_backup)
 
 
 def printed(message, program):

@@ -2,8 +2,9 @@
 
 from pathlib import Path
 
-from harness.servers import INIT, OWNER, Server, assert_healthy, make_key, refused, status, strongroom, wait_for
 import messages
+from harness import finish, refused, strongroom, wait_for
+from harness.servers import INIT, OWNER, Server, assert_healthy, make_key, status
 from s3 import AWS, start_s3
 
 
@@ -42,4 +43,4 @@ second = Server("--backup-to", "ftp://site", env=AWS)
 wait_for_log(second, "it cannot make backups", "expected s3://NAME/PREFIX")
 assert "expected s3://NAME/PREFIX" in strongroom("add", second, "--dir", "prod", *OWNER, "--yes")
 assert_healthy("prod", [first, second])
-print("destinations: done")
+finish("destinations")

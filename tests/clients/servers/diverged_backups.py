@@ -2,14 +2,11 @@
 
 import os
 import shutil
-import sys
 from pathlib import Path
 
-from harness.servers import INIT, KIT, OWNER, Server, labels, make_key, problems, refused, strongroom, wait_for, wait_for_backup
 import messages
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish
+from harness import case, finish, refused, strongroom, wait_for
+from harness.servers import INIT, KIT, OWNER, Server, labels, make_key, problems, wait_for_backup
 
 
 def new_server(name, *options, **settings):

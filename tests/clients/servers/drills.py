@@ -6,8 +6,9 @@ import signal
 import subprocess
 from pathlib import Path
 
-from harness.servers import KIT, STRONGROOM, strongroom, wait_for
 import messages
+from harness import strongroom, wait_for
+from harness.servers import KIT, STRONGROOM
 
 
 def processes_in(directory):

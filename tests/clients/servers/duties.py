@@ -8,10 +8,11 @@ from pathlib import Path
 
 import boto3
 import botocore.config
-import PyKCS11
-from harness.servers import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, labels,
-                     make_key, pkcs11_session, refused, problems, status, strongroom, wait_for)
 import messages
+import PyKCS11
+from harness import attempt, finish, refused, strongroom, wait_for
+from harness.servers import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, cli, labels, make_key, pkcs11_session,
+                             problems, status)
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
 from s3 import AWS, start_s3
@@ -149,4 +150,4 @@ assert "--kmip-name" in strongroom("restore", "saved.backup", *restore, "--yes")
 assert json.loads(Path("new/client.json").read_text())["cluster_key_sequence"] > sequence
 assert labels("new") >= {"kept"}
 assert_decrypts([new], "new")
-print("duties: done")
+finish("duties")

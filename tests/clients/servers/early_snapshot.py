@@ -1,13 +1,9 @@
 """The first server starts from a snapshot that was taken while it was the only one."""
 
 import shutil
-import sys
-from pathlib import Path
 
-from harness.servers import INIT, KIT, Server, assert_healthy, labels, make_key, problems, refused, strongroom, wait_for
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish
+from harness import case, finish, refused, strongroom, wait_for
+from harness.servers import INIT, KIT, Server, assert_healthy, labels, make_key, problems
 
 
 def grown_cluster(directory, count):

@@ -1,13 +1,9 @@
 """A voter returns with its device key, but without its log and its notes. It must not vote under its old number."""
 
 import shutil
-import sys
-from pathlib import Path
 
-from harness.servers import INIT, KIT, Server, assert_healthy, killed_at, labels, make_key, status, strongroom, wait_for
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish
+from harness import case, finish, strongroom, wait_for
+from harness.servers import INIT, KIT, Server, assert_healthy, killed_at, labels, make_key, status
 
 first, second, third = servers = [Server() for _ in range(3)]
 ADD = ["add", third, "--dir", "prod", *KIT, "--token-file", "token", "--yes"]

@@ -7,14 +7,13 @@ import secrets
 import shutil
 import socket
 import ssl
-import subprocess
 import threading
 from pathlib import Path
 
-import PyKCS11
-from harness.servers import (INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, labels, make_key, pkcs11_session, refused,
-                     refused_as, status, strongroom, wait_for)
 import messages
+import PyKCS11
+from harness import finish, refused, shell, strongroom, wait_for
+from harness.servers import INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, labels, make_key, pkcs11_session, refused_as, status
 
 
 def call(server, identity, request):
@@ -59,8 +58,7 @@ def false_server(address, received):
     return thread
 
 
-subprocess.run("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout stranger.key -out stranger.crt"
-               .split() + ["-subj", "/CN=Strongroom owner"], check=True, capture_output=True)
+shell("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout stranger.key -out stranger.crt -subj '/CN=Strongroom owner'")
 Path("wrong-token").write_text(secrets.token_hex(32))
 Path("wrong-passphrase").write_text("not the passphrase")
 Path("short").write_text("short")
@@ -186,4 +184,4 @@ strongroom("add", successor, "--dir", "prod", *OWNER, "--yes")
 assert_healthy("prod", [first, successor])
 make_key("prod", "after")
 assert labels("prod") == {"kept", "recovered", "after"}
-print("guards: done")
+finish("guards")

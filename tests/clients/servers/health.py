@@ -9,8 +9,9 @@ import socket
 import subprocess
 from pathlib import Path
 
-from harness.servers import ADMIN_PIN, INIT, IS_FULL, KIT, STRONGROOM, Server, attempt, cli, refused, status, strongroom, wait_for
 import messages
+from harness import IS_FULL, attempt, finish, refused, run, strongroom, wait_for
+from harness.servers import ADMIN_PIN, INIT, KIT, STRONGROOM, Server, cli, status
 
 USERS = ["kms_gateway", "kmip_gateway"]
 SECRETS = {"renew": KIT, "unlock": KIT}
@@ -97,7 +98,7 @@ run_cures("prod", "renew")
 
 # Of two upgrades from copies of the directory, only one restarts servers. A lock-out does not stop it.
 lock_out("prod", USERS)
-subprocess.run(["cp", "-a", "prod", "copy"], check=True)
+run("cp", "-a", "prod", "copy")
 with subprocess.Popen([STRONGROOM, "upgrade", "--dir", "prod"], stdout=subprocess.PIPE, text=True) as upgrade:
     assert "cluster-" in upgrade.stdout.readline() and "restarted" in upgrade.stdout.readline()
     upgrade.send_signal(signal.SIGSTOP)
@@ -151,4 +152,4 @@ if IS_FULL:
     strongroom("zeroise", status("region")["hsms"][2]["hsm-id"], "--dir", "region")
     wait_for("a cure", lambda: messages.ZEROISED in str(status("region")["warnings"]))
     run_cures("region", "replace")
-print("health: done")
+finish("health")

@@ -6,8 +6,8 @@ import json
 import time
 from datetime import datetime
 
-from harness.servers import (ADMIN_PIN, IS_FULL, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, refused, status, strongroom, wait_for,
-                     wait_for_backup)
+from harness import IS_FULL, attempt, finish, refused, strongroom, wait_for
+from harness.servers import ADMIN_PIN, OWNER, USER_PIN, Server, assert_healthy, cli, status, wait_for_backup
 from key_uses import AUDITOR, HOSTILE_LABEL, UsedCluster
 
 
@@ -148,4 +148,4 @@ if IS_FULL:
     replaced = time.time()
     strongroom("replace", second, Server("--backup-to", "backups"), "--dir", "prod", *OWNER, "--yes")
     assert_withheld(since(replaced), f"{lost} was removed")
-print("inventory: done")
+finish("inventory")

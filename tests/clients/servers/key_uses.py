@@ -7,7 +7,8 @@ import time
 import boto3
 import botocore.config
 import PyKCS11
-from harness.servers import ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, cli, make_key, pkcs11_session, strongroom
+from harness import strongroom
+from harness.servers import ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, cli, make_key, pkcs11_session
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
 

@@ -9,7 +9,8 @@ import os
 import shutil
 import signal
 
-from harness.servers import INIT, IS_FULL, OWNER, Server, assert_healthy, attempt, labels, make_key, strongroom
+from harness import IS_FULL, attempt, finish, strongroom
+from harness.servers import INIT, OWNER, Server, assert_healthy, labels, make_key
 
 KMS = ["--kms"] if IS_FULL else []
 
@@ -80,4 +81,4 @@ strongroom("backup", "create", "--dir", "prod")
 strongroom("backup", "fetch", "--dir", "prod", "--out", "saved.backup")
 shutil.copy("prod/recovery-kit", "saved.kit")
 survives_kills("restore", prepare_restore, check_cluster)
-print("kills: done")
+finish("kills")

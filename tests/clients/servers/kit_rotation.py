@@ -8,18 +8,15 @@ import json
 import os
 import shutil
 import signal
-import sys
 from pathlib import Path
 
 import boto3
-from botocore.config import Config
-from harness.servers import (INIT, KIT, OWNER, STRONGROOM, USER_PIN, Server, assert_healthy, attempt, labels, make_key, problems, refused,
-                     reported, status, strongroom, wait_for_backup)
 import messages
+from botocore.config import Config
+from harness import attempt, case, finish, refused, strongroom
+from harness.servers import (INIT, KIT, OWNER, STRONGROOM, USER_PIN, Server, assert_healthy, labels, make_key, problems, reported, status,
+                             wait_for_backup)
 from kmip.pie.client import ProxyKmipClient
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish  # noqa: E402
 
 FOUNDER = os.environ.get("FOUNDER", STRONGROOM)
 ROTATE = ["kit", "rotate", "--dir", "prod", *KIT, "--out", "kit2", "--new-passphrase-file", "passphrase"]

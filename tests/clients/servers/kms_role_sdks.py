@@ -3,24 +3,20 @@
 With a wrong setting an SDK sends its token to AWS. So all of this runs in a network namespace that has only loopback.
 """
 
-import os
-import sys
-
-if os.getpid() != 1:
-    apart = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    os.execvp("unshare", [*apart, sys.executable, __file__])
-
 import base64
 import json
+import os
 import re
 import shutil
-import subprocess
+import sys
 import textwrap
 import time
 from pathlib import Path
 
 import boto3
-from harness.servers import ADMIN_PIN, INIT, KIT, STRONGROOM, Server, cli, strongroom
+from harness import finish, run, shell, strongroom
+from harness.namespaces import enter_namespaces
+from harness.servers import ADMIN_PIN, INIT, KIT, STRONGROOM, Server, cli
 
 ROOT = Path(__file__).resolve().parents[3]
 PROGRAMS = ROOT / "tests/clients/kms/sdks"
@@ -45,17 +41,17 @@ COMMANDS = {
 }
 
 
-def shell(script):
-    return subprocess.run(["bash", "-ec", script], env=BASE_ENV, capture_output=True, text=True, timeout=300)
+def clean_shell(script):
+    return shell(script, env=BASE_ENV, inherit_env=False, timeout=300)
 
 
 def write_token():
     def encode(data):
         return base64.urlsafe_b64encode(data).rstrip(b"=")
-    assert shell("openssl genpkey -algorithm RSA -out issuer.key; openssl pkey -in issuer.key -pubout -out issuer.pub").returncode == 0
+    clean_shell("openssl genpkey -algorithm RSA -out issuer.key; openssl pkey -in issuer.key -pubout -out issuer.pub")
     claims = {"iss": ISSUER, "aud": "kms", "sub": SUBJECT, "exp": int(time.time()) + 3600}
     signed = b".".join(encode(json.dumps(part).encode()) for part in [{"alg": "RS256"}, claims])
-    signature = subprocess.check_output(["openssl", "dgst", "-sha256", "-sign", "issuer.key"], input=signed)
+    signature = run("openssl", "dgst", "-sha256", "-sign", "issuer.key", input=signed, text=False)
     Path("identity").write_bytes(signed + b"." + encode(signature))
 
 
@@ -80,14 +76,13 @@ def exports(text, meanings):
 
 def assert_all_encrypt(source, settings, kms):
     for sdk, command in COMMANDS.items():
-        ran = shell(f"{settings}\n{command}")
-        assert ran.returncode == 0, (source, sdk, ran.stderr)
-        assert kms.decrypt(CiphertextBlob=bytes.fromhex(ran.stdout.split()[-1]))["Plaintext"] == sdk.encode()
+        output = clean_shell(f"{settings}\n{command}")
+        assert kms.decrypt(CiphertextBlob=bytes.fromhex(output.split()[-1]))["Plaintext"] == sdk.encode()
         print(f"{source}: {sdk} encrypts", flush=True)
 
 
-subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-routes = json.loads(subprocess.check_output(["ip", "-json", "route", "show", "table", "all"]))
+enter_namespaces()
+routes = json.loads(shell("ip -json route show table all"))
 assert {route["dev"] for route in routes} == {"lo"}, routes
 write_token()
 os.symlink(os.environ["JARS"], "lib")
@@ -106,7 +101,7 @@ strongroom("down", "--dir", "region")
 # A server, with the name of the chart's Service.
 server = Server()
 Path("hosts").write_text(f"127.0.0.1 localhost\n{server} {SERVICE}\n")
-subprocess.run(["mount", "--bind", "hosts", "/etc/hosts"], check=True)
+run("mount", "--bind", "hosts", "/etc/hosts")
 strongroom("init", server, "--dir", "prod", *INIT, "--kms", "--kms-name", SERVICE)
 add_roles("prod", ADMIN_PIN, ["shop", "signer"], *KIT)
 access = json.loads(strongroom("kms", "access-key", "create", "--user", "admin", "--rights", "full", "--dir", "prod", *KIT))
@@ -122,6 +117,6 @@ table = "\n".join(f"export {name}={value}" for names, value in rows for name in 
 assert_all_encrypt("kubernetes.md", exports(table, meanings), kms)
 
 # Java's new trust store has kept the JDK's CAs.
-counts = [shell(f"keytool -list -storepass changeit {store}").stdout.count("trustedCertEntry") for store in ["-cacerts", "-keystore truststore"]]
+counts = [clean_shell(f"keytool -list -storepass changeit {store}").count("trustedCertEntry") for store in ["-cacerts", "-keystore truststore"]]
 assert counts[0] > 0 and counts[1] == counts[0] + 1, counts
-print("kms_role_sdks: done")
+finish("kms_role_sdks")

@@ -5,15 +5,11 @@ import os
 import re
 import shlex
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
-from harness.servers import (ADMIN_PIN, INIT, KIT, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, killed_at, labels, make_key, problems,
-                     refused_as, status, strongroom, wait_for, wait_for_backup)
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish  # noqa: E402
+from harness import attempt, case, finish, run, strongroom, wait_for
+from harness.servers import (ADMIN_PIN, INIT, KIT, OWNER, USER_PIN, Server, assert_healthy, cli, killed_at, labels, make_key, problems,
+                             refused_as, status, wait_for_backup)
 
 
 def objects_in_newest_backup():
@@ -36,8 +32,7 @@ def finish_rotation(number):
 
 
 def public_key(name, *algorithm):
-    private = subprocess.run(["openssl", "genpkey", "-algorithm", *algorithm], check=True, capture_output=True).stdout
-    subprocess.run(["openssl", "pkey", "-pubout", "-out", name], input=private, check=True)
+    run("openssl", "pkey", "-pubout", "-out", name, input=run("openssl", "genpkey", "-algorithm", *algorithm))
     return name
 
 

@@ -2,14 +2,11 @@
 
 import json
 import os
-import sys
 from pathlib import Path
 
 import PyKCS11
-from harness.servers import ADMIN_PIN, INIT, KIT, MODULE, OWNER, USER_PIN, Server, attempt, cli, labels, make_key, pkcs11_session, strongroom, wait_for
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish
+from harness import attempt, case, finish, strongroom, wait_for
+from harness.servers import ADMIN_PIN, INIT, KIT, MODULE, OWNER, USER_PIN, Server, cli, labels, make_key, pkcs11_session
 
 
 def restore(directory, *servers):

@@ -5,11 +5,12 @@ import resource
 import sys
 from pathlib import Path
 
+from harness import finish, refused, strongroom
+from harness.servers import INIT, KIT, OWNER, Server, assert_healthy, labels, make_key
+
 if os.geteuid() == 0 and "--limited" not in sys.argv:
     # No limit binds root's capabilities.
     os.execvp("setpriv", ["setpriv", "--bounding-set=-ipc_lock,-sys_resource", sys.executable, *sys.argv, "--limited"])
-
-from harness.servers import INIT, KIT, OWNER, Server, assert_healthy, labels, make_key, refused, strongroom
 
 
 def limit(size):
@@ -52,4 +53,4 @@ strongroom("backup", "drill", "--dir", "prod", *KIT)
 
 limit(0)
 refused("cannot lock memory for a key: raise the limit with `ulimit -l`", "renew", "--dir", "prod", *KIT)
-print("locked_memory: done")
+finish("locked_memory")

@@ -2,8 +2,9 @@
 
 from pathlib import Path
 
-from harness.servers import INIT, KIT, Server, strongroom
 import messages
+from harness import finish, strongroom
+from harness.servers import INIT, KIT, Server
 
 strongroom("init", Server("--backup-to", "disk", "--backup-budget", "0"), "--dir", "prod", *INIT)
 made = sorted(Path("disk").glob("*/*.backup"))
@@ -13,4 +14,4 @@ for file in older:
 listed = [line.split()[0] for line in strongroom("backup", "list", "--dir", "prod").splitlines()]
 assert listed == [file.name for file in older + made], (len(listed), listed[-3:])
 assert messages.BACKUP_IS_GOOD in strongroom("backup", "drill", "--dir", "prod", *KIT)
-print("many_backups: done")
+finish("many_backups")

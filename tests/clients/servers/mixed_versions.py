@@ -6,7 +6,8 @@ Environment, beside that of harness/servers.py: RELEASED_PROGRAM, that release's
 import os
 import shutil
 
-from harness.servers import INIT, KIT, STRONGROOM, Server, assert_healthy, labels, make_key, status, strongroom
+from harness import finish, strongroom
+from harness.servers import INIT, KIT, STRONGROOM, Server, assert_healthy, labels, make_key, status
 
 OLD = os.environ["RELEASED_PROGRAM"]
 JOIN = ["--dir", "prod", *KIT, "--token-file", "token", "--yes"]
@@ -61,4 +62,4 @@ os.replace(shutil.copy(STRONGROOM, "strongroom.new"), installed)
 strongroom("upgrade", "--raise", "--dir", "prod")
 assert [hsm["version"] for hsm in status("prod")["hsms"]] == [VERSIONS[STRONGROOM]] * 3
 assert labels("prod") == made
-print("mixed_versions: done")
+finish("mixed_versions")

@@ -8,18 +8,14 @@ import hashlib
 import json
 import os
 import re
-import subprocess
 from pathlib import Path
 
 import boto3
 from drills import assert_interrupted_drills_leave_nothing
-from harness.servers import KIT, OWNER, Server, assert_healthy, attempt, cli, labels, refused, reported, strongroom, wait_for
+from harness import attempt, finish, refused, run, shell, strongroom, wait_for
+from harness.servers import KIT, OWNER, Server, assert_healthy, cli, labels, reported
 
 OAEP = "-pkeyopt rsa_padding_mode:oaep -pkeyopt rsa_oaep_md:sha256"
-
-
-def shell(command):
-    subprocess.run(["sh", "-ec", command], check=True, capture_output=True)
 
 
 def archive_logs(directory, env):
@@ -30,7 +26,7 @@ def archive_logs(directory, env):
 def unpack(version):
     """The region's directory, its newest backup, and its users."""
     Path(version).mkdir(exist_ok=True)
-    subprocess.run(["tar", "--no-same-owner", "-xf", Path(os.environ["RELEASED"], version, "stored.tar.xz"), "-C", version], check=True)
+    run("tar", "--no-same-owner", "-xf", Path(os.environ["RELEASED"], version, "stored.tar.xz"), "-C", version)
     region = Path(version, "region")
     backups = [file for file in (region / "control/backups").glob("backup-*") if not file.suffix]
     return region, max(backups, key=lambda file: file.stat().st_size), json.loads((region / "dev-credentials").read_text())
@@ -113,4 +109,4 @@ both = ["archive", "--dir", "last", "--former-ca", "new/customerCA.crt"]
 assert len({it["hsm-id"] for it in reported("audit", "verify", *both)["files"]}) == 3
 strongroom("report", *both)
 assert_interrupted_drills_leave_nothing("last")
-print("moving: done")
+finish("moving")

@@ -2,8 +2,9 @@
 
 import shutil
 
-from harness.servers import INIT, KIT, OWNER, Server, assert_healthy, attempt, refused, status, strongroom
 import messages
+from harness import attempt, finish, refused, strongroom
+from harness.servers import INIT, KIT, OWNER, Server, assert_healthy, status
 
 JOIN = [*OWNER, "--yes"]
 
@@ -59,4 +60,4 @@ for server in c, d:
 assert "strongroom restore" in warnings(PROD)
 refused(messages.NO_MAJORITY, "add", a, *PROD, *JOIN)
 assert not any(a.dir.glob("hsms/*"))
-print("outdated_copies: done")
+finish("outdated_copies")

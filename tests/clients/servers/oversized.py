@@ -9,7 +9,8 @@ import signal
 from pathlib import Path
 
 import PyKCS11
-from harness.servers import INIT, MODULE, STRONGROOM, USER_PIN, Server, attempt, pkcs11_session, problems, strongroom, wait_for
+from harness import attempt, finish, strongroom, wait_for
+from harness.servers import INIT, MODULE, STRONGROOM, USER_PIN, Server, pkcs11_session, problems
 
 PROGRAMS, USES, LOG_BYTES_MAX = 24, 1200, 1_000_000
 RELEASED = os.environ["RELEASED_PROGRAM"]
@@ -55,4 +56,4 @@ wait_for("it serves again", lambda: attempt("cloudhsm-cli", "key", "list", env={
 server.stop()
 assert f" {PROGRAMS * USES} uses of keys" in strongroom("audit", "verify", "disk/audit", "--dir", "prod")
 assert max(len(line) for file in Path("disk/audit").glob("*/*.audit") for line in file.read_bytes().splitlines()) > PROGRAMS * USES * 52
-print("oversized: done")
+finish("oversized")

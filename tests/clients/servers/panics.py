@@ -7,10 +7,11 @@ import signal
 import subprocess
 from pathlib import Path
 
-from harness.servers import INIT, OWNER, STRONGROOM, Server, assert_healthy, attempt, status, strongroom, wait_for
+from harness import attempt, finish, run, strongroom, wait_for
+from harness.servers import INIT, OWNER, STRONGROOM, Server, assert_healthy, status
 
 Path("places").mkdir()
-subprocess.run(["cc", "-shared", "-fPIC", "-o", "panic_at.so", Path(__file__).with_name("panic_at.c"), "-ldl"], check=True)
+run("cc", "-shared", "-fPIC", "-o", "panic_at.so", Path(__file__).with_name("panic_at.c"), "-ldl")
 PRELOAD = {"LD_PRELOAD": os.path.abspath("panic_at.so"), "PANIC_AT": os.path.abspath("places")}
 PANIC = "internal error: panic at "
 UP = ["up", "--dir", "region", "--hsms", "1", "--address", Server.free_address()]
@@ -90,4 +91,4 @@ strongroom("add", second, "--dir", "prod", *OWNER, "--yes")
 assert_healthy("prod", [first, second])
 os.kill(second.children()[0], signal.SIGABRT)
 wait_for("the crash is shown", lambda: any("SIGABRT" in it and log_of(second.log.name) in it for it in status("prod")["warnings"]))
-print("panics: done")
+finish("panics")

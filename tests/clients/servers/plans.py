@@ -4,14 +4,10 @@ import json
 import re
 import shlex
 import shutil
-import sys
 from pathlib import Path
 
-from harness.servers import (INIT, KIT, OWNER, Server, assert_healthy, killed_at, labels, make_key, problems,
-                     refused_as, reported, status, strongroom, wait_for)
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish  # noqa: E402
+from harness import case, finish, strongroom, wait_for
+from harness.servers import INIT, KIT, OWNER, Server, assert_healthy, killed_at, labels, make_key, problems, refused_as, reported, status
 
 JOIN = ["--dir", "prod", *OWNER, "--yes"]
 

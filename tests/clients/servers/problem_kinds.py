@@ -4,13 +4,10 @@ import json
 import os
 import signal
 import stat
-import sys
 from pathlib import Path
 
-from harness.servers import INIT, STRONGROOM, Server, attempt, strongroom, wait_for
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish
+from harness import attempt, case, finish, strongroom, wait_for
+from harness.servers import INIT, STRONGROOM, Server
 
 PROGRAM = os.environ.get("SERVER_PROGRAM", STRONGROOM)
 DIR = ["--dir", "prod"]

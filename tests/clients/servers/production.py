@@ -4,23 +4,20 @@ Each machine is a network namespace with its own /var/lib and settings. All run 
 ordinary users. There is no systemd, so a machine runs its unit's ExecStart; the shared /etc/hosts stands in for DNS.
 """
 
+import contextlib
 import json
 import os
 import pty
 import re
 import shutil
-import signal
 import subprocess
 import sys
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-sys.path += [str(HERE.parent), str(HERE.parent / "manual")]
-
-import outputs  # noqa: E402
-import pages  # noqa: E402
-from polling import poll  # noqa: E402
-import messages  # noqa: E402
+import messages
+from harness import finish, shell, wait_for
+from harness.namespaces import NetworkNamespace, create_switch, enter_namespaces
+from manual import outputs, pages
 
 SERVICE_USER, OWNER, APPLICATION = 61001, 61002, 61003
 PATH = "/usr/sbin:/usr/bin:/bin"
@@ -33,19 +30,9 @@ SET_SECURITY_GROUP = "CLOUDHSM_ROLE=admin CLOUDHSM_PIN=admin:admin-password clou
 ANSWERS = {"passphrase": "correct horse battery", "password of admin": "admin-password",
            "password of crypto_user": "first-password", "[y/N]": "y", "assword": "second-password"}
 
-if os.getpid() != 1:
-    # All that it starts ends with it.
-    apart = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    os.execvp("unshare", [*apart, sys.executable, __file__])
 
-
-def shell(command, *inside):
-    return subprocess.run([*inside, "bash", "-eo", "pipefail", "-c", command], check=True, text=True,
-                          stdout=subprocess.PIPE, env={"PATH": PATH}).stdout
-
-
-def wait_for(what, condition):
-    assert poll(condition, 120), f"never true: {what}"
+def as_root(script, *inside):
+    return shell(script, *inside, env={"PATH": PATH}, inherit_env=False)
 
 
 def printed(words):
@@ -98,46 +85,35 @@ def laptop(command):
 
 def install_package():
     """As dpkg does, it puts each file in the place of the old one."""
-    shell(f"dpkg-deb --fsys-tarfile {os.environ['PACKAGE']} | tar -xC / --keep-directory-symlink --no-overwrite-dir ./usr")
+    as_root(f"dpkg-deb --fsys-tarfile {os.environ['PACKAGE']} | tar -xC / --keep-directory-symlink --no-overwrite-dir ./usr")
 
 
-class Machine:
+class PackageHost:
+    """A host that has installed the package, and runs the server as its unit says."""
+
     def __init__(self, name, address, behind_nat=False, advertise=False):
-        self.name, self.wire = name, f"wire{len(MACHINES)}"
-        self.holder = self.namespaces()
-        self.inside = ["nsenter", f"--target={self.holder.pid}", "--net", "--mount"]
+        self.name, self.namespace = name, NetworkNamespace("--mount")
+        self.inside = self.namespace.inside
         # With NAT, a router has the machine's address, and forwards to a private one.
-        self.router = self.namespaces() if behind_nat else None
-        edge = (self.router or self.holder).pid
-        self.edge = ["nsenter", f"--target={edge}", "--net"]
-        shell(f"ip link add {self.wire} type veth peer name eth0 netns {edge}; ip link set {self.wire} master switch up")
-        shell("ip link set lo up; ip link set eth0 up", *self.edge)
+        self.edge = NetworkNamespace() if behind_nat else self.namespace
+        self.edge.connect("switch")
         if behind_nat:
-            shell(f"""ip link add inner type veth peer name eth0 netns {self.holder.pid}
-                      ip address add fd99::1/64 dev inner nodad; ip link set inner up
-                      echo 1 > /proc/sys/net/ipv6/conf/all/forwarding
-                      nft 'table ip6 nat {{ chain in {{ type nat hook prerouting priority -100; iif eth0 meta l4proto tcp dnat to fd99::2; }};
-                                           chain out {{ type nat hook postrouting priority 100; oif eth0 masquerade; }}; }}'""", *self.edge)
-            shell("""ip link set lo up; ip address add fd99::2/64 dev eth0 nodad; ip link set eth0 up
-                     ip route add default via fd99::1""", *self.inside)
-        MACHINES.append(self)
+            as_root(f"""ip link add inner type veth peer name eth0 netns {self.namespace.pid}
+                        ip address add fd99::1/64 dev inner nodad; ip link set inner up
+                        echo 1 > /proc/sys/net/ipv6/conf/all/forwarding
+                        nft 'table ip6 nat {{ chain in {{ type nat hook prerouting priority -100; iif eth0 meta l4proto tcp dnat to fd99::2; }};
+                                             chain out {{ type nat hook postrouting priority 100; oif eth0 masquerade; }}; }}'""", *self.edge.inside)
+            as_root("""ip link set lo up; ip address add fd99::2/64 dev eth0 nodad; ip link set eth0 up
+                       ip route add default via fd99::1""", *self.inside)
         self.move(address)
-        shell("""for private in /var/lib /etc/default /etc/strongroom-server; do mount -t tmpfs -o mode=755 tmpfs $private; done""", *self.inside)
+        as_root("""for private in /var/lib /etc/default /etc/strongroom-server; do mount -t tmpfs -o mode=755 tmpfs $private; done""", *self.inside)
         printed("apt install")
         # `server setup` needs systemd, so tests/clients/vm runs it and compares its output. Here the server gets its options.
         options = printed("server setup").partition("setup ")[2].replace("-file token", "-file /etc/strongroom-server/token")
         options += f" --advertise {address}" if advertise else ""
-        shell(f"""install -o strongroom -m 600 /mnt/owner/token /etc/strongroom-server; install -d -o strongroom /var/backups/strongroom
-                  echo 'SERVER_OPTIONS="{options}"' > /etc/default/strongroom-server""", *self.inside)
+        as_root(f"""install -o strongroom -m 600 /mnt/owner/token /etc/strongroom-server; install -d -o strongroom /var/backups/strongroom
+                    echo 'SERVER_OPTIONS="{options}"' > /etc/default/strongroom-server""", *self.inside)
         self.boot()
-
-    @staticmethod
-    def namespaces():
-        # A router forwards nothing for the seconds in which it checks its link-local address for duplicates.
-        script = "echo 0 > /proc/sys/net/ipv6/conf/default/accept_dad; echo; exec sleep infinity"
-        holder = subprocess.Popen(["unshare", "--net", "--mount", "sh", "-c", script], stdout=subprocess.PIPE)
-        holder.stdout.readline()
-        return holder
 
     def boot(self):
         unit = Path("/usr/lib/systemd/system/strongroom-server.service").read_text()
@@ -146,25 +122,20 @@ class Machine:
                      umask 077; exec setpriv --reuid=strongroom --regid=strongroom --clear-groups --no-new-privs {start}"""
         with open(f"{self.name}.log", "ab") as log:
             self.server = subprocess.Popen([*self.inside, "bash", "-ec", script], stderr=log, env={"PATH": PATH})
-        wait_for(f"{self.name} listens", lambda: ":2226" in shell("ss -Hltn", *self.inside))
+        wait_for(f"{self.name} listens", lambda: self.namespace.is_listening(2226))
 
     def power_off(self):
-        own = os.readlink(f"/proc/{self.holder.pid}/ns/net")
-        self.server.kill()
+        killed = self.namespace.kill()
         self.server.wait()
-        for process in Path("/proc").glob("[0-9]*"):
-            try:
-                if int(process.name) != self.holder.pid and os.readlink(process / "ns/net") == own:
-                    os.kill(int(process.name), signal.SIGKILL)
-                    os.waitpid(int(process.name), 0)
-            except OSError:
-                pass
+        # This script is the namespace's first process, so the orphans are its children.
+        for orphan in killed:
+            with contextlib.suppress(ChildProcessError):
+                os.waitpid(orphan, 0)
 
     def lose(self):
         """It does not even refuse connections."""
-        shell(f"ip link delete {self.wire}")
+        self.edge.disconnect()
         self.power_off()
-        self.holder.kill()
 
     def run_without_systemd(self, block):
         """The unit's stop is a power cut here, so the server saves nothing more."""
@@ -172,19 +143,18 @@ class Machine:
             if command == "systemctl stop strongroom-server":
                 self.power_off()
             else:
-                shell(command, *self.inside)
+                as_root(command, *self.inside)
 
     def move(self, address):
         options = "/64 dev eth0 nodad" if ":" in address else "/24 dev eth0"
-        shell(f"ip address flush dev eth0 scope global; ip address add {address}{options}", *self.edge)
+        as_root(f"ip address flush dev eth0 scope global; ip address add {address}{options}", *self.edge.inside)
         DNS[self.name] = address
         # In place, so that each machine's mount sees it; and never empty in between.
         with open("hosts", "r+") as hosts:
             hosts.write("".join(f"{ip} {name}\n" for name, ip in DNS.items()).ljust(500) + "\n")
 
     def get(self, path):
-        fetch = f"exec 3<>/dev/tcp/{self.name}/9226; printf 'GET {path} HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3"
-        return shell(fetch)
+        return as_root(f"exec 3<>/dev/tcp/{self.name}/9226; printf 'GET {path} HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3")
 
 
 class Application:
@@ -193,7 +163,7 @@ class Application:
         os.chown("/mnt/application/client.json", APPLICATION, APPLICATION)
         environment = {"STRONGROOM_CONFIG": "/mnt/application/client.json", "HOME": "/mnt/application"}
         with open("application.log", "w") as log:
-            command = [sys.executable, HERE / "application.py", str(APPLICATION), "crypto_user:first-password"]
+            command = [sys.executable, Path(__file__).with_name("application.py"), str(APPLICATION), "crypto_user:first-password"]
             self.process = subprocess.Popen(command, stdout=log, env=environment)
         self.checked = 0
 
@@ -226,35 +196,36 @@ def wait_until_backed_up():
 
 def stored_keys(password):
     """As a new program sees them, with the client.json of the first day."""
-    listed = shell(f"""HOME=/mnt/application STRONGROOM_CONFIG=/mnt/application/client.json setpriv --reuid={APPLICATION} \
+    listed = as_root(f"""HOME=/mnt/application STRONGROOM_CONFIG=/mnt/application/client.json setpriv --reuid={APPLICATION} \
         pkcs11-tool --module /usr/lib/strongroom/libstrongroom_pkcs11.so --login --pin crypto_user:{password} -O --type secrkey""")
     return set(re.findall(r"label: +(\S+)", listed))
 
 
 def prepare_laptop():
-    shell(f"""for folder in etc usr; do
-                  mkdir -p layers/$folder/{{upper,work}}
-                  mount -t overlay -o lowerdir=/$folder,upperdir=layers/$folder/upper,workdir=layers/$folder/work overlay /$folder
-              done
-              touch hosts; chmod 644 hosts; mount --bind hosts /etc/hosts; echo hosts: files > /etc/nsswitch.conf
-              sed -i /^strongroom:/d /etc/passwd /etc/group
-              echo strongroom:x:{SERVICE_USER}:{SERVICE_USER}::/:/bin/false >> /etc/passwd
-              echo strongroom:x:{SERVICE_USER}: >> /etc/group
-              mkdir -p /etc/strongroom-server /etc/default
-              mount -t tmpfs -o mode=755 tmpfs /var/backups
-              mount -t tmpfs -o mode=755 tmpfs /mnt
-              install -d -o {OWNER} /mnt/owner; install -d -o {APPLICATION} /mnt/application
-              install -o {OWNER} /dev/null /mnt/owner/.profile
-              ip link set lo up; ip link add switch type bridge; ip link set switch up
-              ip address add 10.0.0.254/24 dev switch; ip address add fd00::254/64 dev switch nodad""")
+    as_root(f"""for folder in etc usr; do
+                    mkdir -p layers/$folder/{{upper,work}}
+                    mount -t overlay -o lowerdir=/$folder,upperdir=layers/$folder/upper,workdir=layers/$folder/work overlay /$folder
+                done
+                touch hosts; chmod 644 hosts; mount --bind hosts /etc/hosts; echo hosts: files > /etc/nsswitch.conf
+                sed -i /^strongroom:/d /etc/passwd /etc/group
+                echo strongroom:x:{SERVICE_USER}:{SERVICE_USER}::/:/bin/false >> /etc/passwd
+                echo strongroom:x:{SERVICE_USER}: >> /etc/group
+                mkdir -p /etc/strongroom-server /etc/default
+                mount -t tmpfs -o mode=755 tmpfs /var/backups
+                mount -t tmpfs -o mode=755 tmpfs /mnt
+                install -d -o {OWNER} /mnt/owner; install -d -o {APPLICATION} /mnt/application
+                install -o {OWNER} /dev/null /mnt/owner/.profile
+                ip address add fd00::254/64 dev switch nodad""")
     install_package()
 
 
+enter_namespaces()
+create_switch()
 os.chdir(os.environ["WORK_DIR"])
-MACHINES, DNS = [], {"localhost": "127.0.0.1"}
+DNS = {"localhost": "127.0.0.1"}
 prepare_laptop()
 follow("> token")
-site = {name: Machine(f"{name}.example", f"10.0.0.{number}") for number, name in enumerate(["hsm1", "hsm2", "hsm3"], 1)}
+site = {name: PackageHost(f"{name}.example", f"10.0.0.{number}") for number, name in enumerate(["hsm1", "hsm2", "hsm3"], 1)}
 for words in ["strongroom init", "$PWD/prod/client.json", "generate-symmetric"]:
     follow(words)
 wait_until_backed_up()
@@ -278,31 +249,31 @@ wait_until_ready()
 application.goes_on("a move of all to IPv6", had_a_majority=False)
 
 for machine in site.values():
-    shell("nft 'table inet block { chain in { type filter hook input priority 0; tcp dport 2225 drop; }; }'", *machine.edge)
+    as_root("nft 'table inet block { chain in { type filter hook input priority 0; tcp dport 2225 drop; }; }'", *machine.edge.inside)
 wait_for("metrics show it", lambda: all(re.search(r"has_majority\S* 0", it.get("/metrics")) for it in site.values()))
 assert all(" 503 " in it.get("/ready") and " 200 " in it.get("/live") for it in site.values())
 for machine in site.values():
-    shell("nft delete table inet block", *machine.edge)
+    as_root("nft delete table inet block", *machine.edge.inside)
 wait_until_ready()
 application.goes_on("a block of port 2225", had_a_majority=False)
 
 for number, (old, new) in enumerate([("hsm1", "hsm1"), ("hsm2", "hsm2"), ("hsm3", "hsm4")], 1):
     site.pop(old).lose()
     application.goes_on(f"the loss of {old}")
-    site[new] = Machine(f"{new}.example", f"fd00::1{number}", behind_nat=new == "hsm2")
+    site[new] = PackageHost(f"{new}.example", f"fd00::1{number}", behind_nat=new == "hsm2")
     output = laptop(printed("replace hsm1").replace("hsm1", old)) if old == "hsm2" else follow(f"replace {old}")
     assert (messages.CLIENTS_UNCHANGED if old == new else "before another name changes") in output, output
     application.goes_on(f"the replacement of {old}")
 
-extra = Machine("hsm5.example", "fd00::5", behind_nat=True, advertise=True)
+extra = PackageHost("hsm5.example", "fd00::5", behind_nat=True, advertise=True)
 follow("strongroom add")
 application.goes_on("the addition of a server behind NAT")
 follow("strongroom leave")
 # The security group closes port 2226 at once; otherwise the server waits for the handshake.
 probe = "exec 3<>/dev/tcp/hsm1.example/2226; read -t 3 <&3 || echo $?"
-assert int(shell(probe, *extra.inside)) > 128
+assert int(as_root(probe, *extra.inside)) > 128
 laptop(f"{SET_SECURITY_GROUP} fd00::254")
-wait_for("a stranger is turned away", lambda: int(shell(probe, *extra.inside)) == 1)
+wait_for("a stranger is turned away", lambda: int(as_root(probe, *extra.inside)) == 1)
 extra.lose()
 application.goes_on("add and leave")
 
@@ -332,24 +303,24 @@ for machine in site.values():
     machine.run_without_systemd(printed("systemctl stop"))
     machine.lose()
 follow("mv prod prod.lost")
-site = {name: Machine(f"{name}.example", f"10.0.0.2{number}") for number, name in enumerate(["hsm1", "hsm2", "hsm3"], 1)}
-shell(f"cd /mnt/owner; {printed('ssh hsm1').replace('ssh hsm1.example sudo ', '')}; chown -R {OWNER} backups")
+site = {name: PackageHost(f"{name}.example", f"10.0.0.2{number}") for number, name in enumerate(["hsm1", "hsm2", "hsm3"], 1)}
+as_root(f"cd /mnt/owner; {printed('ssh hsm1').replace('ssh hsm1.example sudo ', '')}; chown -R {OWNER} backups")
 for words in ["--dir new --token", "crypto sign"]:
     follow(words)
 follow("status --dir new")
 assert acknowledged | {"first"} <= stored_keys("second-password")
 assert [hsm["running"] for hsm in json.loads(laptop("strongroom status --json --dir new"))["hsms"]] == [True] * 3
 
-Machine("hsm4.example", "10.0.0.24")
+PackageHost("hsm4.example", "10.0.0.24")
 follow("--copy")
 sign = printed("crypto sign")
 laptop(f"export STRONGROOM_CONFIG=$PWD/rehearsal/client.json; {sign}; STRONGROOM_CONFIG=$PWD/application.json; {sign}")
 
 # This backup's security group shuts out the laptop's IPv4 address.
-Machine("hsm5.example", "10.0.0.25")
+PackageHost("hsm5.example", "10.0.0.25")
 guarded = "strongroom restore guarded.backup hsm5.example --copy --kit offline/recovery-kit --dir guarded --token-file token"
 assert "security group allows only fd00::254" in laptop(f"! {guarded}")
 laptop(f"{guarded} --clear-security-group")
 assert not UNUSED, UNUSED
 assert not DIFFERENCES, "\n".join(DIFFERENCES)
-print("production: done")
+finish("production")

@@ -17,11 +17,9 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
-from harness.servers import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, STRONGROOM, USER_PIN, Server, assert_healthy, attempt, labels, make_key,
-                     problems, refused, status, strongroom, wait_for)
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish  # noqa: E402
+from harness import attempt, case, finish, refused, shell, strongroom, wait_for
+from harness.servers import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, STRONGROOM, USER_PIN, Server, assert_healthy, labels, make_key, problems,
+                             status)
 
 HERE = Path(__file__).resolve().parent
 SOFTHSM2 = os.environ["SOFTHSM2_MODULE"]
@@ -39,7 +37,7 @@ def login(name):
     return {"CLOUDHSM_ROLE": "admin" if name.startswith("admin") else "crypto-user", "CLOUDHSM_PIN": PINS[name]}
 
 
-def run(line, name="owner"):
+def run_cli(line, name="owner"):
     return json.loads(strongroom("cloudhsm-cli", *line.split(), env=login(name)))["data"]
 
 
@@ -47,14 +45,8 @@ def fails(words, line, name="owner"):
     return json.loads(refused(words, "cloudhsm-cli", *line.split(), env=login(name)))["data"]
 
 
-def tool(line):
-    ran = subprocess.run(line.split(), stdin=subprocess.DEVNULL, capture_output=True, text=True)
-    assert ran.returncode == 0, (line, ran.stdout, ran.stderr)
-    return ran.stdout + ran.stderr
-
-
 def requests(name="owner"):
-    return run("quorum request list", name)["requests"]
+    return run_cli("quorum request list", name)["requests"]
 
 
 def file_request(line, name="owner"):
@@ -63,7 +55,7 @@ def file_request(line, name="owner"):
 
 def approve(number, *names):
     """Returns what the last of these approvers was shown."""
-    digest = run(f"quorum request show {number}", names[0])["hash"]
+    digest = run_cli(f"quorum request show {number}", names[0])["hash"]
     for name in names:
         ran = attempt("cloudhsm-cli", "quorum", "request", "approve", number, "--sign-with", KEYS[name], "--expect", digest, env=login(name))
         assert ran.returncode == 0, (name, ran.stdout, ran.stderr)
@@ -108,7 +100,7 @@ def started(*command, wait="5m", **variables):
         process.kill()
         process.wait()
         for request in requests():
-            run(f"quorum request cancel {request['id']}")
+            run_cli(f"quorum request cancel {request['id']}")
 
 
 def pkcs11_program(*arguments, **options):
@@ -170,26 +162,26 @@ def make_approvers():
     Path("pin").write_text("123456\n")
     Path("softhsm2.conf").write_text(f"directories.tokendir = {os.path.abspath('tokens')}\n")
     card = f"pkcs11-tool --module {SOFTHSM2}"
-    tool(f"{card} --init-token --label card --so-pin 87654321 --init-pin --login --pin 123456")
+    shell(f"{card} --init-token --label card --so-pin 87654321 --init-pin --login --pin 123456")
     generate = f"{card} --token-label card --login --pin 123456 --keypairgen --key-type rsa:2048"
-    tool(f"{generate} --label bob --id 01")
-    assert "always authenticate" in tool(f"{generate} --label carol --id 02 --always-auth")
+    shell(f"{generate} --label bob --id 01")
+    assert "always authenticate" in shell(f"{generate} --label carol --id 02 --always-auth 2>&1")
     for name, key in KEYS.items():
         if name != "admin":
-            run(f"user create --username {name} --role {login(name)['CLOUDHSM_ROLE']} --password test-password", "admin")
+            run_cli(f"user create --username {name} --role {login(name)['CLOUDHSM_ROLE']} --password test-password", "admin")
         if key.endswith(".key"):
-            tool(f"openssl genpkey -algorithm ed25519 -out {key}")
-        run(f"user change-quorum token-sign register --sign-with {key}", name)
+            shell(f"openssl genpkey -algorithm ed25519 -out {key}")
+        run_cli(f"user change-quorum token-sign register --sign-with {key}", name)
 
 
 def make_keys():
     curve, quorum = "ec --curve prime256v1", f"{APPROVERS} --use-private-key-quorum-value 2"
     for label, kind, options in [("free", curve, "sign=true"), ("root", curve, f"sign=true {quorum}"),
                                  ("rsa", "rsa --modulus-size-bits 2048 --public-exponent 65537", f"decrypt=true {quorum}")]:
-        run(f"key generate-asymmetric-pair {kind} --public-label {label}-public --private-label {label} --private-attributes {options}")
-        run(f"key generate-file --encoding pem --path {label}.pub --filter attr.label={label}-public")
-    run(f"key generate-symmetric aes --label payload --key-length-bytes 16 {APPROVERS} --manage-key-quorum-value 2 --use-key-quorum-value 2")
-    run("key generate-symmetric aes --label wrapping --key-length-bytes 32 --attributes wrap=true")
+        run_cli(f"key generate-asymmetric-pair {kind} --public-label {label}-public --private-label {label} --private-attributes {options}")
+        run_cli(f"key generate-file --encoding pem --path {label}.pub --filter attr.label={label}-public")
+    run_cli(f"key generate-symmetric aes --label payload --key-length-bytes 16 {APPROVERS} --manage-key-quorum-value 2 --use-key-quorum-value 2")
+    run_cli("key generate-symmetric aes --label wrapping --key-length-bytes 32 --attributes wrap=true")
 
 
 servers = [Server("--backup-to", "backups") for _ in range(3)]
@@ -249,7 +241,7 @@ with case("logout_ends_a_wait"):
 with case("denial_rejects_the_call"):
     with pkcs11_program("sign") as program:
         number = program.request()
-        run(f"quorum request deny {number}", "bob")
+        run_cli(f"quorum request deny {number}", "bob")
         assert program.output() == ["CKR_FUNCTION_REJECTED"] and "bob has denied" in program.log.read_text()
     wait_for_records(number, ("deny-request", None), ("cancel-request", None))
 
@@ -285,12 +277,12 @@ with case("certtool_shows_a_digest"):
     line = (f"certtool --provider {MODULE} --generate-certificate --load-ca-privkey {ROOT_KEY} --load-ca-certificate root.crt "
             "--load-pubkey free.pub --template template --outfile leaf.crt")
     shown, _ = run_approved(*line.split(), GNUTLS_PIN=USER_PIN)
-    tool("openssl verify -CAfile root.crt leaf.crt")
+    shell("openssl verify -CAfile root.crt leaf.crt")
     digest = hashlib.sha256(x509.load_pem_x509_certificate(Path("leaf.crt").read_bytes()).tbs_certificate_bytes).hexdigest()
     assert f"digest: {digest}" in shown and "signs a digest of something that you can't see" in shown, shown
 
 with case("jce_shows_a_certificates_subject"):
-    tool("openssl req -x509 -new -key alice.key -subj /CN=java.example -addext basicConstraints=CA:false -config openssl.cnf -out java.crt")
+    shell("openssl req -x509 -new -key alice.key -subj /CN=java.example -addext basicConstraints=CA:false -config openssl.cnf -out java.crt")
     shown, [signature] = run_approved("java", "-cp", MODULE.with_name("strongroom-jce.jar"), HERE / "SignCertificate.java", "java.crt")
     assert 'signs a certificate for "CN=java.example"' in shown, shown
     message = x509.load_pem_x509_certificate(Path("java.crt").read_bytes()).tbs_certificate_bytes
@@ -303,7 +295,7 @@ with case("approved_command_runs_once_when_started_twice"):
             for _ in range(2)]
     answers = [json.loads(it.communicate()[0]) for it in both]
     for request in requests():
-        run(f"quorum request cancel {request['id']}")
+        run_cli(f"quorum request cancel {request['id']}")
         assert request["missing"] == 2
     assert sorted(it["error_code"] for it in answers) == [0, 1], answers
     wait_for_records(number, ("approve-request", ["bob"]), ("approve-request", ["carol"]), ("use-key", ["bob", "carol"]))
@@ -311,10 +303,10 @@ with case("approved_command_runs_once_when_started_twice"):
 with case("rescue_waits_for_its_request"):
     make_key("prod", "lost")
     back_up("older.backup")
-    run("cluster deletion-policy set --keep 0", "admin")
-    run("key delete --filter attr.label=lost")
+    run_cli("cluster deletion-policy set --keep 0", "admin")
+    run_cli("key delete --filter attr.label=lost")
     for service in ["user", "quorum"]:
-        run(f"quorum token-sign set-quorum-value --service {service} --value 2", "admin")
+        run_cli(f"quorum token-sign set-quorum-value --service {service} --value 2", "admin")
     rescue = "backup rescue older.backup --dir prod --kit kit --admin-password-file admin-password --yes --label lost"
     with started(STRONGROOM, *rescue.split(), *KIT, "--request", "deleted by mistake", wait=None) as program:
         number = program.request()
@@ -329,32 +321,32 @@ with case("status_and_report_warn_until_requests_are_enforced"):
     assert "a quorum is set, and tokens are accepted" in report()
     enforce = "quorum request enforce --request test"
     approve(file_request(enforce, "admin"), "admin", "admin2")
-    run(enforce, "admin")
+    run_cli(enforce, "admin")
     wait_for("the warning ends", lambda: not problems("prod", "quorum-tokens"), 30)
     assert "quorum request enforce" not in attempt("status", "--dir", "prod").stdout
     assert "quorum requests are enforced" in report()
 
 with case("restore_revives_no_request_and_no_signature"):
     number = file_request(SIGN)
-    digest = run(f"quorum request show {number} --out old.json")["hash"]
+    digest = run_cli(f"quorum request show {number} --out old.json")["hash"]
     for name in ["alice", "bob"]:
-        run(f"quorum request sign old.json --sign-with {KEYS[name]} --expect {digest}")
-    assert run("quorum request submit old.json")["status"] == "approved"
+        run_cli(f"quorum request sign old.json --sign-with {KEYS[name]} --expect {digest}")
+    assert run_cli("quorum request submit old.json")["status"] == "approved"
     back_up("approved.backup")
     for server in servers:
         server.lose()
     servers = [Server("--backup-to", "backups", address=it.address) for it in servers]
     os.rename("prod", "lost")
     strongroom("restore", "approved.backup", *servers, "--dir", "prod", "--kit", "kit", *OWNER, "--yes")
-    assert run("quorum request list") == {"requests": [], "requests-of-others": 0}
+    assert run_cli("quorum request list") == {"requests": [], "requests-of-others": 0}
     fails(f"request {number}", "quorum request submit old.json")
     number, old = file_request(SIGN), json.loads(Path("old.json").read_text())
-    run(f"quorum request show {number} --out new.json")
+    run_cli(f"quorum request show {number} --out new.json")
     new = json.loads(Path("new.json").read_text())
     for words, edited in [("for another request", {**old, "id": number}), ("signature", {**new, "signatures": old["signatures"]})]:
         Path("edited.json").write_text(json.dumps(edited))
         fails(words, "quorum request submit edited.json")
     assert [it["missing"] for it in requests()] == [2]
-    assert run("quorum token-sign list-quorum-values")["requests-enforced"]
+    assert run_cli("quorum token-sign list-quorum-values")["requests-enforced"]
 
 finish("quorum_requests")

@@ -7,17 +7,13 @@ import re
 import shlex
 import shutil
 import ssl
-import sys
 from pathlib import Path
 
-from harness.servers import (INIT, KIT, USER_PIN, Server, assert_healthy, attempt, labels, make_key, problems, refused, status,
-                     strongroom, wait_for, wait_for_backup)
 import messages
+from harness import attempt, case, finish, refused, strongroom, wait_for
+from harness.servers import INIT, KIT, USER_PIN, Server, assert_healthy, labels, make_key, problems, status, wait_for_backup
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish
 
 logging.getLogger("kmip").setLevel(logging.CRITICAL)
 SHARED = ["--backup-to", "disk"]

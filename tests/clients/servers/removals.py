@@ -10,9 +10,9 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness.servers import (INIT, KIT, OWNER, STRONGROOM, Server, assert_healthy, attempt, labels, make_key, refused, status,
-                     strongroom, wait_for)
 import messages
+from harness import attempt, finish, refused, strongroom, wait_for
+from harness.servers import INIT, KIT, OWNER, STRONGROOM, Server, assert_healthy, labels, make_key, status
 
 FOUNDER, PROGRAM = (os.environ.get(name, STRONGROOM) for name in ("FOUNDER", "SERVER_PROGRAM"))
 DIR, JOIN = ["--dir", "prod"], ["--dir", "prod", *OWNER, "--yes"]
@@ -144,4 +144,4 @@ pair = [new_server(), new_server()]
 strongroom("init", *pair, "--dir", "pair", *INIT)
 pair[1].lose()
 refused("strongroom recover", "leave", pair[1], "--force", "--dir", "pair", *KIT)
-print("removals: done")
+finish("removals")

@@ -5,8 +5,7 @@ import os
 import socket
 import subprocess
 
-import boto3
-from harness.servers import wait_for
+from harness import wait_for
 
 S3_HOST = f"{os.environ['NETWORK']}.255"
 AWS = {"AWS_ACCESS_KEY_ID": "AKIABACKUPS000000000", "AWS_SECRET_ACCESS_KEY": "b" * 40, "AWS_REGION": "us-east-1",
@@ -25,6 +24,9 @@ def start_seaweedfs():
 
 
 def start(command):
+    # Only here: it loads slowly, and some scenarios need no bucket in their short form.
+    import boto3
+
     server = subprocess.Popen(command, stderr=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env={**os.environ, **AWS})
     atexit.register(server.kill)
     wait_for("S3 listens", lambda: socket.socket().connect_ex((S3_HOST, 9000)) == 0)

@@ -5,16 +5,13 @@ import json
 import os
 import socket
 import subprocess
-import sys
 import urllib.request
 from pathlib import Path
 
 import boto3
-from harness.servers import (INIT, KIT, OWNER, Server, assert_healthy, assert_restarts_and_restores, attempt, labels, make_key, problems, refused, status,
-                     strongroom, wait_for, wait_for_backup)
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish  # noqa: E402
+from harness import attempt, case, finish, refused, strongroom, wait_for
+from harness.servers import (INIT, KIT, OWNER, Server, assert_healthy, assert_restarts_and_restores, labels, make_key, problems, status,
+                             wait_for_backup)
 
 
 def start_moto():

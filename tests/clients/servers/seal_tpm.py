@@ -2,16 +2,13 @@
 
 import base64
 import os
-import sys
 from pathlib import Path
 
-import sealed_files
-from harness.servers import INIT, OWNER, Server, assert_healthy, assert_restarts_and_restores, labels, make_key, problems, refused, status, strongroom, wait_for
 import messages
+import sealed_files
+from harness import case, finish, refused, strongroom, wait_for
+from harness.servers import INIT, OWNER, Server, assert_healthy, assert_restarts_and_restores, labels, make_key, problems, status
 from swtpm import Tpm
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish  # noqa: E402
 
 
 def sealed(server):
@@ -131,7 +128,7 @@ with case("changed_pcr_and_cleared_tpm_are_noticed_and_cured_without_a_restart")
     restart(first, f"{tpm.seal},pcrs=7", "--seal-check-every", "1s")
     serves(first, "tpm")
     assert "pcrs=7" in strongroom("status", "--dir", "prod")
-    for fault, words in (lambda: tpm.extend("3"), messages.PCR_CHANGED), (lambda: tpm.tools("flock " + tpm.device + " tpm2_clear -c p").check_returncode(), messages.OTHER_TPM):
+    for fault, words in (lambda: tpm.extend("3"), messages.PCR_CHANGED), (lambda: tpm.run(f"flock {tpm.device} tpm2_clear -c p"), messages.OTHER_TPM):
         fault()
         wait_for(words, lambda it=words: any(it in problem for problem in problems("prod", "seal-failing")))
         first.assert_alert("SealFailing")

@@ -13,7 +13,8 @@ from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from pathlib import Path
 
 import PyKCS11
-from harness.servers import INIT, IS_FULL, MODULE, OWNER, USER_PIN, Server, pkcs11_session, strongroom, wait_for, wait_for_backup
+from harness import IS_FULL, finish, strongroom, wait_for
+from harness.servers import INIT, MODULE, OWNER, USER_PIN, Server, pkcs11_session, wait_for_backup
 from s3 import AWS, start_seaweedfs
 
 ROUNDS, KEYS = (20, 10_000) if IS_FULL else (2, 80)
@@ -91,4 +92,4 @@ for number in range(ROUNDS):
 assert kept, "no new key has ever survived"
 print(f"{place}, {ROUNDS} losses: the oldest lost key was {max(ages):.1f} s old (median {statistics.median(ages):.1f}); "
       f"from empty servers to a signature took {max(durations):.1f} s at most (median {statistics.median(durations):.1f})")
-print("site_losses: done")
+finish("site_losses")

@@ -8,22 +8,21 @@ import fcntl
 import os
 import select
 import struct
-import subprocess
 import time
+
+from harness import run
 
 SITES = "abc"
 ROUND_TRIP_SECONDS = 0.040
 TUNSETIFF, IFF_TAP, IFF_NO_PI = 0x400454CA, 0x0002, 0x1000
 
 
-def ip(*commands, namespace=None):
-    options = ["-netns", namespace] if namespace else []
-    subprocess.run(["ip", *options, "-batch", "-"], input="\n".join(commands), text=True, check=True)
+def ip(*commands):
+    run("ip", "-batch", "-", input="\n".join(commands))
 
 
 def create():
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
-    ip("link set lo up", "link add own-port type veth peer name eth0", "address add 10.0.0.254/24 dev eth0", "link set eth0 up")
+    ip("link add own-port type veth peer name eth0", "address add 10.0.0.254/24 dev eth0", "link set eth0 up")
     taps = [os.open("/dev/net/tun", os.O_RDWR) for _ in SITES]
     for site, tap in zip(SITES, taps):
         fcntl.ioctl(tap, TUNSETIFF, struct.pack("16sH22x", f"uplink-{site}".encode(), IFF_TAP | IFF_NO_PI))
@@ -44,12 +43,6 @@ def relay(taps):
             for tap in taps:
                 if tap != source:
                     os.write(tap, frame)
-
-
-def add_machine(namespace, site, address):
-    ip(f"netns add {namespace}", f"link add port-{namespace} type veth peer name eth0 netns {namespace}",
-       f"link set port-{namespace} master site-{site} up")
-    ip("link set lo up", "link set eth0 up", f"address add {address}/24 dev eth0", namespace=namespace)
 
 
 def move_to(site):

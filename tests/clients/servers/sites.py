@@ -1,7 +1,5 @@
 """Runs the layouts and commands of docs/manual/operate/sites.md, with 40 ms between the sites. Needs root.
 
-python sites.py [CASE…]
-
 The owner and the application are at a site that survives. The application keeps the client.json that `init` wrote.
 """
 
@@ -16,18 +14,11 @@ import threading
 import time
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-sys.path += [str(HERE.parent), str(HERE.parent / "manual")]
-
-if os.getpid() != 1:
-    # All that it starts ends with it.
-    os.execvp("unshare", ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", sys.executable, *sys.argv])
-
-import outputs  # noqa: E402
-import pages  # noqa: E402
-import site_network  # noqa: E402
-from cases import case, finish  # noqa: E402
-from harness.servers import INIT, KIT, MODULE, STRONGROOM, USER_PIN, Server, attempt, cli, make_key, status, strongroom, wait_for  # noqa: E402
+import site_network
+from harness import attempt, case, finish, run, strongroom, wait_for
+from harness.namespaces import enter_namespaces
+from harness.servers import INIT, KIT, MODULE, USER_PIN, Machine, cli, make_key, status
+from manual import outputs, pages
 
 PAGE = pages.ROOT / "docs/manual/operate/sites.md"
 PRINTED = [it for block in pages.blocks(PAGE) for it in pages.commands(block)]
@@ -36,27 +27,17 @@ ADDRESSES = {f"{site}{number}": f"10.0.0.{index}{number}" for index, site in enu
 CONFIRMED = [*KIT, "--yes"]
 
 
-class Machine(Server):
-    def __init__(self, name):
-        self.name, self.site, self.zone = name, name[0], name[0]
-        super().__init__(address=ADDRESSES[name])
+def empty(server):
+    """Runs the page's commands for a server, without systemd."""
+    for command in (it.removeprefix("sudo ") for it in PRINTED if it.startswith("sudo ")):
+        if command.startswith("systemctl"):
+            {"stop": server.stop, "start": server.start}[command.split()[1]]()
+        else:
+            run(*command.replace("/var/lib/strongroom-server", str(server.dir)).split())
 
-    def __str__(self):
-        return f"{self.name}.example"
 
-    def start(self):
-        command = [STRONGROOM, "server", "--dir", self.dir, "--zone", self.zone, *self.options]
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen(["nsenter", f"--net=/run/netns/{self.name}", *command], stderr=log)
-        wait_for(f"{self} listens", lambda: self.get("/live")[0] == 200)
-
-    def empty(self):
-        """Runs the page's commands for a server, without systemd."""
-        for command in (it.removeprefix("sudo ") for it in PRINTED if it.startswith("sudo ")):
-            if command.startswith("systemctl"):
-                {"stop": self.stop, "start": self.start}[command.split()[1]]()
-            else:
-                subprocess.run(command.replace("/var/lib/strongroom-server", str(self.dir)).split(), check=True)
+def at_site(servers, site):
+    return [it for it in servers if it.name.startswith(site)]
 
 
 class Application:
@@ -64,7 +45,8 @@ class Application:
 
     def __enter__(self):
         env = {**os.environ, "STRONGROOM_CONFIG": os.path.abspath("application/client.json"), "STRONGROOM_PKCS11": str(MODULE)}
-        self.process = subprocess.Popen([sys.executable, HERE / "application.py", "0", USER_PIN], stdout=subprocess.PIPE, text=True, env=env)
+        command = [sys.executable, Path(__file__).with_name("application.py"), "0", USER_PIN]
+        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=env)
         self.made, self.failures = [], []
         threading.Thread(target=self.read, daemon=True).start()
         self.wait_for_keys()
@@ -133,14 +115,14 @@ def key_count():
 
 def power_off(servers, site):
     site_network.disconnect(site)
-    lost = [it for it in servers if it.site == site]
+    lost = at_site(servers, site)
     for server in lost:
         server.kill()
     return lost
 
 
 def power_on(lost):
-    site_network.connect(lost[0].site)
+    site_network.connect(lost[0].name[0])
     for server in lost:
         server.start()
 
@@ -197,7 +179,7 @@ def majority_site_is_given_up(servers):
             wait_for(f"{server} is fenced", lambda it=server: "the cluster was recovered without this HSM" in it.log.read_text())
         application.wait_for_keys()
         for server in lost:
-            server.empty()
+            empty(server)
         with timed("add all of a"):
             run_printed("add", *lost, *CONFIRMED)
         wait_until_ready(servers, ["a"])
@@ -205,12 +187,6 @@ def majority_site_is_given_up(servers):
     # The last key before the loss may not have reached b, so "after-recovery" is not counted here.
     assert key_count() >= before + len(application.made)
     sign()
-
-
-def three_sites(servers):
-    wait_until_ready(servers, [])
-    for site in site_network.SITES:
-        minority_site_fails(servers, site, [])
 
 
 def two_sites(servers):
@@ -223,7 +199,7 @@ def two_sites(servers):
 
 def equal_sites(servers):
     wait_until_ready(servers, ["a"])
-    rebooted = next(it for it in servers if it.site == "a")
+    rebooted = at_site(servers, "a")[0]
     with Application() as application:
         rebooted.kill()
         wait_for("the spare server votes", lambda: critical_zones() == ["b"])
@@ -233,49 +209,55 @@ def equal_sites(servers):
         strongroom("upgrade", "--dir", "prod")
         application.assert_no_failure("reboot and upgrade")
     two_sites(servers)
-    for server in (it for it in servers if it.site == "b"):
+    for server in at_site(servers, "b"):
         server.stop()
-        server.zone = "1-b"
+        server.options[:2] = ["--zone", "1-b"]
         server.start()
         wait_for("all are ready", lambda: attempt("status", "--ready", "--dir", "prod").returncode == 0)
     wait_until_ready(servers, ["1-b"])
 
 
-def run_case(names, scenario):
+@contextlib.contextmanager
+def cluster(names):
     for site in site_network.SITES:
         site_network.connect(site)
     site_network.move_to("a")
-    servers = [Machine(name) for name in names.split()]
+    servers = [Machine(ADDRESSES[name], "--zone", name[0], name=f"{name}.example", bridge=f"site-{name[0]}") for name in names.split()]
     try:
         run_printed("init", *servers, *INIT, "--kms")
         shutil.copy("prod/client.json", "application")
         cli("application", USER_PIN, "key", "generate-asymmetric-pair", "ec", "--curve", "secp256r1", "--public-label", "first-public",
             "--private-label", "first", "--private-attributes", "sign=true")
-        scenario(servers)
+        yield servers
     except AssertionError:
         print(attempt("status", "--dir", "prod").stdout, file=sys.stderr)
         raise
     finally:
         for server in servers:
             server.kill()
+            server.namespace.disconnect()
         shutil.rmtree("prod")
 
 
-CASES = {
-    "one_at_each_of_three": ("a1 b1 c1", three_sites),
-    "two_and_one": ("a1 a2 b1", two_sites),
-    "three_and_two": ("a1 a2 a3 b1 b2", two_sites),
-    # Site b founds the cluster, so it has the leader and the first votes.
-    "three_and_three": ("b1 b2 b3 a1 a2 a3", equal_sites),
-}
-
+enter_namespaces()
 Path("application").mkdir()
 Path("hosts").write_text("".join(f"{address} {name}.example\n" for name, address in ADDRESSES.items()))
-subprocess.run(["mount", "--bind", "hosts", "/etc/hosts"], check=True)
+run("mount", "--bind", "hosts", "/etc/hosts")
 site_network.create()
-for name, address in ADDRESSES.items():
-    site_network.add_machine(name, name[0], address)
-for name in sys.argv[1:] or CASES:
-    with case(name):
-        run_case(*CASES[name])
+
+with case("one_at_each_of_three"), cluster("a1 b1 c1") as servers:
+    wait_until_ready(servers, [])
+    for site in site_network.SITES:
+        minority_site_fails(servers, site, [])
+
+with case("two_and_one"), cluster("a1 a2 b1") as servers:
+    two_sites(servers)
+
+with case("three_and_two"), cluster("a1 a2 a3 b1 b2") as servers:
+    two_sites(servers)
+
+# Site b founds the cluster, so it has the leader and the first votes.
+with case("three_and_three"), cluster("b1 b2 b3 a1 a2 a3") as servers:
+    equal_sites(servers)
+
 finish("sites")

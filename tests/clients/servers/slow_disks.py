@@ -7,7 +7,8 @@ import os
 import shlex
 from pathlib import Path
 
-from harness.servers import INIT, IS_FULL, KIT, OWNER, STRONGROOM, Server, assert_healthy, labels, make_key, problems, status, strongroom
+from harness import IS_FULL, finish, strongroom
+from harness.servers import INIT, KIT, OWNER, STRONGROOM, Server, assert_healthy, labels, make_key, problems, status
 
 SLOW = Path("slow-strongroom").absolute()
 command = [os.environ["INTERCEPTOR"], "sync-delay", os.environ["SYNC_MS_FILE"], STRONGROOM]
@@ -32,4 +33,4 @@ if IS_FULL:
 assert labels("prod") == {"kept"}
 for server in servers:
     assert "restarting its HSM" not in server.log.read_text(), server.log.read_text()
-print("slow_disks: done")
+finish("slow_disks")

@@ -17,9 +17,10 @@ from pathlib import Path
 
 import boto3
 import botocore.config
-import PyKCS11
-from harness.servers import ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, attempt, cli, pkcs11_session, status, strongroom
 import messages
+import PyKCS11
+from harness import attempt, finish, strongroom
+from harness.servers import ADMIN_PIN, INIT, KIT, MODULE, USER_PIN, Server, assert_healthy, cli, pkcs11_session, status
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
 
@@ -250,4 +251,4 @@ assert len(backups) > 1 and messages.BACKUP_IS_GOOD in strongroom("backup", "dri
 assert_no_failure()
 assert_healthy("prod", servers)
 assert not grown, f"these have grown: {grown}"
-print("soak: done")
+finish("soak")

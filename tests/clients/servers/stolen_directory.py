@@ -7,7 +7,8 @@ import shutil
 from pathlib import Path
 
 import PyKCS11
-from harness.servers import INIT, MODULE, USER_PIN, Server, assert_healthy, labels, pkcs11_session, problems, status, strongroom, wait_for, wait_for_backup
+from harness import finish, strongroom, wait_for
+from harness.servers import INIT, MODULE, USER_PIN, Server, assert_healthy, labels, pkcs11_session, problems, status, wait_for_backup
 
 
 def write_seal():
@@ -57,4 +58,4 @@ assert server.get("/ready")[0] == 503
 Path("seal-passphrase").write_text(passphrase)
 assert_healthy("prod", [server])
 assert labels("prod") == {"payroll"}
-print("stolen_directory: done")
+finish("stolen_directory")

@@ -6,10 +6,10 @@ $RELEASED_PROGRAMS lists released programs, which must accept the owner's claims
 import json
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
-from harness.servers import INIT, MODULE, OWNER, USER_PIN, Server, attempt, labels, make_key, pkcs11_session, strongroom, wait_for
+from harness import attempt, finish, run, strongroom, wait_for
+from harness.servers import INIT, MODULE, OWNER, USER_PIN, Server, labels, make_key, pkcs11_session
 
 LOGIN = {"CLOUDHSM_ROLE": "crypto-user", "CLOUDHSM_PIN": USER_PIN}
 
@@ -22,11 +22,9 @@ shutil.copy("prod/client.json", "app")
 APP = {"STRONGROOM_CONFIG": os.path.abspath("app/client.json"), "HOME": os.path.abspath("app"), "XDG_STATE_HOME": ""}
 
 for released in os.environ["RELEASED_PROGRAMS"].split():
-    env = {**os.environ, **LOGIN, "STRONGROOM_CONFIG": os.path.abspath("released.json")}
-    for arguments in (["configure-cli", "-a", str(servers[0]), "--hsm-ca-cert", "prod/customerCA.crt"], ["cloudhsm-cli", "key", "list"]):
-        ran = subprocess.run([released, *arguments], env=env, capture_output=True, text=True)
-        assert ran.returncode == 0, (released, ran.stdout, ran.stderr)
-    assert '"first"' in ran.stdout, ran.stdout
+    env = {**LOGIN, "STRONGROOM_CONFIG": os.path.abspath("released.json")}
+    run(released, "configure-cli", "-a", servers[0], "--hsm-ca-cert", "prod/customerCA.crt", env=env)
+    assert '"first"' in run(released, "cloudhsm-cli", "key", "list", env=env)
 
 owners_environment = dict(os.environ)
 os.environ.update(APP)
@@ -55,4 +53,4 @@ for server in servers:
 old.start()
 refusal = f"below the {sequence} that an HSM has already shown"
 wait_for(refusal, lambda: refusal in attempt("cloudhsm-cli", "key", "list", env={**APP, **LOGIN}).stdout)
-print("successor: done")
+finish("successor")

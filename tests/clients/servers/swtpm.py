@@ -8,7 +8,7 @@ import subprocess
 import threading
 import tty
 
-from harness.servers import wait_for
+from harness import execute, wait_for
 
 
 class Tpm:
@@ -53,8 +53,11 @@ class Tpm:
             os.write(self.terminal, response)
 
     def tools(self, script):
-        environment = {**os.environ, "TPM2TOOLS_TCTI": "swtpm:path=socket"}
-        return subprocess.run(["sh", "-ec", script], cwd=self.state, env=environment, capture_output=True, text=True)
+        return execute("sh", "-ec", script, cwd=self.state, env={"TPM2TOOLS_TCTI": "swtpm:path=socket"})
+
+    def run(self, script):
+        ran = self.tools(script)
+        assert ran.returncode == 0, ran.stderr
 
     def extend(self, digit, pcr=7):
-        self.tools(f"tpm2_pcrextend {pcr}:sha256={digit * 64}").check_returncode()
+        self.run(f"tpm2_pcrextend {pcr}:sha256={digit * 64}")

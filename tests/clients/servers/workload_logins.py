@@ -4,7 +4,6 @@ import base64
 import json
 import os
 import ssl
-import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -14,8 +13,8 @@ from pathlib import Path
 import PyKCS11
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
-from harness.servers import (ADMIN_PIN, INIT, MODULE, OWNER, Server, assert_healthy, attempt, cli, pkcs11_session, problems, refused,
-                     status, strongroom, wait_for, wait_for_backup)
+from harness import attempt, finish, refused, shell, strongroom, wait_for
+from harness.servers import ADMIN_PIN, INIT, MODULE, OWNER, Server, assert_healthy, cli, pkcs11_session, problems, status, wait_for_backup
 
 ISSUER, SUBJECT = "https://issuer.example", "system:serviceaccount:shop:signer"
 KEYS = {name: rsa.generate_private_key(65537, 2048) for name in ("old", "new")}
@@ -50,8 +49,8 @@ class KeySetHandler(BaseHTTPRequestHandler):
 
 
 def serve_keys():
-    subprocess.run("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt -subj /CN=issuer "
-                   "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE".split(), check=True, capture_output=True)
+    shell("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt -subj /CN=issuer "
+          "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE")
     context, server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ThreadingHTTPServer(("127.0.0.1", 0), KeySetHandler)
     context.load_cert_chain("tls.crt", "tls.key")
     server.socket = context.wrap_socket(server.socket, server_side=True)
@@ -169,4 +168,4 @@ strongroom("restore", "backups", Server("--backup-to", "backups"), "--kit", kit,
 assert_one_gateway_key_per_server("restored")
 strongroom("cloudhsm-cli", "key", "list", env=by_token("restored"))
 assert attempt("status", "--ready", "--dir", "restored").returncode == 0
-print("workload_logins: done")
+finish("workload_logins")

@@ -6,14 +6,11 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 from pathlib import Path
 
-from harness.servers import INIT, KIT, OWNER, STRONGROOM, Server, attempt, problems, refused, status, strongroom, wait_for
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
 import messages
-from cases import case, finish
+from harness import attempt, case, finish, refused, strongroom, wait_for
+from harness.servers import INIT, KIT, OWNER, STRONGROOM, Server, problems, status
 
 DIR = ["--dir", "prod"]
 

@@ -23,12 +23,15 @@ from urllib.request import ProxyHandler, build_opener
 
 import boto3
 from appliance_guest import SERVER_PORT, make_image
+from containers.runner import REPOSITORY, isolate, set_names
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, utils
-from guest import FILES, TIMEOUT_SECONDS, step
+from guest import FILES, TIMEOUT_SECONDS, progress, wait_for_guest
+from harness import execute, finish, shell
+from harness.commands import BASH
 from kmip.pie.client import ProxyKmipClient, enums
-from owner import PROGRAMS, REPOSITORY, outputs, pages
-from runner import isolate, set_names, sh, wait_for
+from manual import outputs, pages
+from owner import PROGRAMS
 
 PAGE = REPOSITORY / "docs/manual/operate/appliances.md"
 WORK_DIR = Path(os.environ["WORK_DIR"])
@@ -50,14 +53,13 @@ ANSWERS = {
 FOLLOWED = set()
 
 
-def shell(script):
+def type_in(script):
     """All that a script prints. Its variables and functions last, as in the reader's shell."""
     environment = {"PATH": f"{PROGRAMS}:/usr/sbin:/usr/bin:/bin", "HOME": str(FILES), "AWS_EC2_METADATA_DISABLED": "true"}
     script = f"set -a; . ./shell-state\n{script}\n{{ export -p; declare -f; }} > shell-state"
     # A file, because the daemons would keep a pipe open.
     with open("user-password") as typed, open("output", "w") as output:
-        ran = subprocess.run(["bash", "-eo", "pipefail", "-c", script], env=environment, stdin=typed, stdout=output, stderr=output,
-                             start_new_session=True, timeout=TIMEOUT_SECONDS)
+        ran = execute(*BASH, script, env=environment, inherit_env=False, stdin=typed, stdout=output, stderr=output, timeout=TIMEOUT_SECONDS)
     printed = Path("output").read_text().replace(str(FILES), "/home/you")
     assert ran.returncode == 0, f"{script}\n{printed}"
     return printed
@@ -69,7 +71,7 @@ def follow(words):
     FOLLOWED.add(block)
     for command, options in ANSWERS.items():
         block = block.replace(command, f"{command} {options}")
-    output = shell(block)
+    output = type_in(block)
     if shown:
         outputs.assert_matches(shown, output)
     return output
@@ -106,22 +108,18 @@ def listens(address, port):
         return probe.connect_ex((address, port)) == 0
 
 
-def eventually(what, condition):
-    return wait_for(what, condition, TIMEOUT_SECONDS, pause=2)
-
-
 def prepare_site():
     """What the page's reader has before the first step. The namespace has no route out."""
     FILES.mkdir()
     os.chdir(FILES)
-    sh(f"ip link add br0 address 02:00:00:00:00:02 type bridge; ip address add {HOST}/24 dev br0; ip link set br0 up")
+    shell(f"ip link add br0 address 02:00:00:00:00:02 type bridge; ip address add {HOST}/24 dev br0; ip link set br0 up")
     set_names(ADDRESSES)
     serve_udp(53, answer_dns)
     serve_udp(123, answer_sntp)
     # moto would take a part of the host's name for the bucket.
     subprocess.Popen([os.environ["S3"], "-H", HOST, "-p", str(S3_PORT)], env={**os.environ, "S3_IGNORE_SUBDOMAIN_BUCKETNAME": "true"},
                      stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    eventually("S3 listens", lambda: listens(HOST, S3_PORT))
+    wait_for_guest("S3 listens", lambda: listens(HOST, S3_PORT))
     boto3.client("s3", "us-east-1", endpoint_url=f"http://{HOST}:{S3_PORT}", aws_access_key_id="any",
                  aws_secret_access_key="any").create_bucket(Bucket="site")
     for name, key_id in [("s3-key", "AKIAFIRSTEXAMPLE0000"), ("new-s3-key", "AKIASECONDEXAMPLE000")]:
@@ -134,9 +132,9 @@ def prepare_site():
 def wait_for_servers(numbers, state):
     for number in numbers:
         console = Path(f"hsm{number}/console.log")
-        started = eventually(f"hsm{number} boots", lambda it=console: re.search(r"starting the server: (\w+)\s", it.read_text("latin-1")))
+        started = wait_for_guest(f"hsm{number} boots", lambda it=console: re.search(r"starting the server: (\w+)\s", it.read_text("latin-1")))
         assert started[1] == state, console.read_text("latin-1")
-        eventually(f"hsm{number} listens", lambda it=number: listens(f"hsm{it}.example", SERVER_PORT))
+        wait_for_guest(f"hsm{number} listens", lambda it=number: listens(f"hsm{it}.example", SERVER_PORT))
 
 
 def cut_power(numbers):
@@ -150,12 +148,12 @@ def cut_power(numbers):
 
 
 def status(directory):
-    return json.loads(shell(f"strongroom status --json --dir {directory} 2> /dev/null || true"))
+    return json.loads(type_in(f"strongroom status --json --dir {directory} 2> /dev/null || true"))
 
 
 def wait_until_all_serve(directory):
-    eventually("all serve", lambda: [it.get("condition") for it in status(directory)["hsms"]] == ["serving"] * 3)
-    eventually("the gateways work", lambda: not any(it["kind"].startswith("gateway") for it in status(directory)["problems"]))
+    wait_for_guest("all serve", lambda: [it.get("condition") for it in status(directory)["hsms"]] == ["serving"] * 3)
+    wait_for_guest("the gateways work", lambda: not any(it["kind"].startswith("gateway") for it in status(directory)["problems"]))
 
 
 def assert_members(directory, images):
@@ -163,8 +161,8 @@ def assert_members(directory, images):
     found = status(directory)
     rules, servers = found["appliances"], {it["hsm-id"]: it["server"] for it in found["hsms"]}
     assert rules["appliances-only"] and not rules["was-on-ordinary-server"], rules
-    ids = {name: json.loads(shell(f"strongroom appliance measure --json {WORK_DIR}/{name}.img"))["image"] for name in set(images.values())}
-    expected = {f"hsm{number}.example": (ids[name], shell(f"machine {number}").strip()) for number, name in images.items()}
+    ids = {name: json.loads(type_in(f"strongroom appliance measure --json {WORK_DIR}/{name}.img"))["image"] for name in set(images.values())}
+    expected = {f"hsm{number}.example": (ids[name], type_in(f"machine {number}").strip()) for number, name in images.items()}
     assert {servers[it["hsm-id"]]: (it["image"], it["machine"]) for it in rules["verified"]} == expected, found
     assert sorted(rules["approved-images"]) == sorted(ids.values()), rules
 
@@ -181,8 +179,8 @@ def kmip(number):
 
 def make_gateway_keys():
     """Returns a ciphertext of KMS, and the id and value of a key of KMIP."""
-    shell(f"""strongroom kms access-key create --user app --rights full --dir prod {KIT} > access-key.json
-              strongroom kmip client add db --may-fetch --out db --dir prod {KIT}; cp prod/kms-ca.crt .""")
+    type_in(f"""strongroom kms access-key create --user app --rights full --dir prod {KIT} > access-key.json
+                strongroom kmip client add db --may-fetch --out db --dir prod {KIT}; cp prod/kms-ca.crt .""")
     ciphertext = kms(1).encrypt(KeyId=kms(1).create_key()["KeyMetadata"]["KeyId"], Plaintext=b"kept")["CiphertextBlob"]
     with kmip(1) as client:
         kmip_id = client.create(enums.CryptographicAlgorithm.AES, 256)
@@ -192,7 +190,7 @@ def make_gateway_keys():
 def assert_keys_work(number, gateway_keys):
     """The page's key signs, and this member's gateways have the first keys."""
     sign = next(it for block in pages.blocks(PAGE) for it in pages.commands(block) if "crypto sign" in it)
-    signature = base64.b64decode(shell(sign))
+    signature = base64.b64decode(type_in(sign))
     signature = utils.encode_dss_signature(int.from_bytes(signature[:32], "big"), int.from_bytes(signature[32:], "big"))
     serialization.load_pem_public_key(Path("first.pem").read_bytes()).verify(signature, Path("message").read_bytes(), ec.ECDSA(hashes.SHA256()))
     ciphertext, kmip_id, value = gateway_keys
@@ -222,12 +220,12 @@ def running_program():
 
 def wait_for_more_calls():
     count = len(calls())
-    eventually("the program signs", lambda: len(calls()) > count + 5)
+    wait_for_guest("the program signs", lambda: len(calls()) > count + 5)
 
 
 def assert_has_programs_keys():
     made = {it.split()[1] for it in calls() if it.startswith("made ")}
-    listed = json.loads(shell(f"cloudhsm-cli key list --max-items {len(made) + 1000}"))["data"]["matched_keys"]
+    listed = json.loads(type_in(f"cloudhsm-cli key list --max-items {len(made) + 1000}"))["data"]["matched_keys"]
     assert made and made <= {it["attributes"]["label"] for it in listed}
 
 
@@ -236,35 +234,35 @@ def create_cluster():
     follow("qemu-system")
     wait_for_servers([1, 2, 3], "new")
     follow("hsm?/console.log")
-    step("three appliances have booted")
+    progress("three appliances have booted")
     follow("strongroom init")
     follow("strongroom status")
     assert_members("prod", {1: "first", 2: "first", 3: "first"})
     follow("crypto sign")
-    shell("cloudhsm-cli key generate-file --encoding pem --path first.pem --filter attr.label=first-public")
-    shell(f"strongroom backup drill --dir prod {KIT}")
+    type_in("cloudhsm-cli key generate-file --encoding pem --path first.pem --filter attr.label=first-public")
+    type_in(f"strongroom backup drill --dir prod {KIT}")
     sources = {line.split()[0] for line in follow("strongroom logs").splitlines()}
     assert sources == {"system", "server", "hsm", "kms", "kmip"}, sources
     assert all("moved the clock by" in it.read_text("latin-1") for it in FILES.glob("hsm?/console.log"))
     metrics = build_opener(ProxyHandler({})).open("http://hsm1.example:9226/metrics", timeout=60).read().decode()
     assert 14e9 < float(re.search(r"^strongroom_hsm_audit_log_bytes_max\S* (\S+)", metrics, re.M)[1]) < 16e9, "half of the volume"
-    step("they are verified, take the time, sign, and pass a drill")
+    progress("they are verified, take the time, sign, and pass a drill")
 
 
 def lose_power(gateway_keys):
     with running_program():
         cut_power([1, 2, 3])
-    shell("boot 1; boot 2; boot 3")
+    type_in("boot 1; boot 2; boot 3")
     wait_for_servers([1, 2, 3], "claimed")
     wait_until_all_serve("prod")
     assert_has_programs_keys()
     assert_keys_work(2, gateway_keys)
-    step("all three lost their power while a program made keys, and came back with every key")
+    progress("all three lost their power while a program made keys, and came back with every key")
 
 
 def upgrade(gateway_keys):
     follow("appliance set")
-    shell(f"IMAGE={WORK_DIR}/newer.img")
+    type_in(f"IMAGE={WORK_DIR}/newer.img")
     follow("create 4")
     wait_for_servers([4], "new")
     with running_program():
@@ -274,13 +272,13 @@ def upgrade(gateway_keys):
     assert all(it.startswith("made ") for it in calls()), [it for it in calls() if not it.startswith("made ")]
     assert_members("prod", {2: "first", 3: "first", 4: "newer"})
     assert_keys_work(4, gateway_keys)
-    step(f"a newer image replaced one member, and none of {len(calls())} rounds of signing and making a key failed")
+    progress(f"a newer image replaced one member, and none of {len(calls())} rounds of signing and making a key failed")
 
 
 def lose_site(gateway_keys):
-    eventually("a backup has all changes", lambda: (status("prod")["backups"] or {}).get("has-all-changes"))
+    wait_for_guest("a backup has all changes", lambda: (status("prod")["backups"] or {}).get("has-all-changes"))
     cut_power([2, 3, 4])
-    shell("mkdir offline; mv prod/recovery-kit offline; mv prod/client.json application.json; STRONGROOM_CONFIG=$PWD/application.json")
+    type_in("mkdir offline; mv prod/recovery-kit offline; mv prod/client.json application.json; STRONGROOM_CONFIG=$PWD/application.json")
     for directory in ["prod", "hsm1", "hsm2", "hsm3", "hsm4"]:
         shutil.rmtree(directory)
     follow("do create")
@@ -289,7 +287,7 @@ def lose_site(gateway_keys):
     assert_members("new", {1: "newer", 2: "newer", 3: "newer"})
     assert_has_programs_keys()
     assert_keys_work(3, gateway_keys)
-    step("the bucket and the kit restored every key onto three new machines")
+    progress("the bucket and the kit restored every key onto three new machines")
 
 
 def show_consoles_after_failure():
@@ -312,7 +310,7 @@ def main():
     lose_site(gateway_keys)
     # `make_image` stands in for the build, which would download the packages at every run.
     assert [it.split()[0] for it in pages.blocks(PAGE) if it not in FOLLOWED] == ["cargo"]
-    print("appliance_cluster: done")
+    finish("appliance_cluster")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Each way to an appliance's keys is refused, and works when only its guard is taken away.
 
-Usage: appliance_guards.py [CASE...]. The test owns the guests' TPMs, as a hypervisor does, and so can read any volume.
+The test owns the guests' TPMs, as a hypervisor does, and so can read any volume.
 """
 
 import base64
@@ -22,9 +22,11 @@ import appliance_disk
 import PyKCS11
 from appliance_guest import ApplianceGuest, build_image, configure, make_image
 from appliance_relay import QuoteRelay
-from debian import output_of
-from guest import FILES, TIMEOUT_SECONDS, step
-from runner import REPOSITORY, isolate, sh
+from containers.runner import REPOSITORY, isolate
+from guest import FILES, TIMEOUT_SECONDS, progress
+from harness import attempt, case, finish, refused, run, shell, strongroom, wait_for
+from harness.servers import INIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, labels, pkcs11_session, problems, status, wait_for_backup
+from servers.appliance_host import ApplianceTpm, Bucket, MeasuredImage
 
 PROGRAMS = Path(os.environ["STRONGROOM"]).parent
 NETWORK = os.environ["NETWORK"] = "10.88.1"
@@ -36,12 +38,11 @@ PEM_KEY = b"-----BEGIN PRIVATE KEY-----\n"
 # The kernel then prints its command line.
 SMBIOS = ["-smbios", "type=11,value=io.systemd.stub.kernel-cmdline-extra=ignore_loglevel"]
 NUMBERS = count()
-CASES = {}
 
 
 def make_images():
-    output_of("cc", "-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-static", "-o", "probe",
-              Path(__file__).with_name("appliance_probe.c"))
+    run("cc", "-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-static", "-o", "probe",
+        Path(__file__).with_name("appliance_probe.c"))
     make_image("genuine", PROGRAMS)
     probes = dict.fromkeys(["init", "usr/bin/strongroom", "usr/bin/probe"], "probe")
     make_image("shell", PROGRAMS, added=probes | {
@@ -55,23 +56,10 @@ os.chdir(os.environ["WORK_DIR"])
 if not Path("unguarded.img").exists():
     make_images()
 isolate()
-sh("".join(f"ip address add {NETWORK}.{host}/16 dev containers\n" for host in [*range(2, 10), 255]))
-# First, because the containers have a `harness` too.
-sys.path.insert(0, str(REPOSITORY / "tests/clients/servers"))
-
-from appliance_host import Bucket, Machine, MeasuredImage  # noqa: E402
-from cases import case, finish  # noqa: E402
-from harness.servers import (INIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, attempt, labels, pkcs11_session, problems, refused,  # noqa: E402
-                     status, strongroom, wait_for, wait_for_backup)
-
+shell("".join(f"ip address add {NETWORK}.{host}/16 dev containers\n" for host in [*range(2, 10), 255]))
 GENUINE, SHELL = MeasuredImage("genuine.img"), MeasuredImage("shell.img")
 bucket = Bucket("KEYID")
 Path("credentials").write_text(f"[default]\naws_access_key_id = KEYID\naws_secret_access_key = {S3_SECRET}\n")
-
-
-def guard(function):
-    CASES[function.__name__] = function
-    return function
 
 
 def new_guest(image, options=()):
@@ -88,7 +76,7 @@ def init(address, directory, image, *machines):
 
 def copy_of(disk):
     copy = FILES / f"copy-{next(NUMBERS)}.img"
-    output_of("cp", "--sparse=always", disk, copy)
+    run("cp", "--sparse=always", disk, copy)
     return copy
 
 
@@ -109,7 +97,7 @@ def running(guest, **changes):
 @contextmanager
 def tpm_of(guest):
     """The TPM of a guest that is off, just after its reset."""
-    tpm = Machine(guest.files / guest.tpm_state)
+    tpm = ApplianceTpm(guest.files / guest.tpm_state)
     try:
         yield tpm
     finally:
@@ -122,7 +110,7 @@ def unseal(tpm, disk, events):
     tpm.cut_power()
     tpm.run(f"tpm2_pcrextend {' '.join(events)}")
     Path("sealed").write_bytes(appliance_disk.sealed_key(disk))
-    return output_of("./probe", "unseal", tpm.device, "sealed").strip()
+    return run("./probe", "unseal", tpm.device, "sealed").strip()
 
 
 def in_shell(guest, port, script):
@@ -194,7 +182,7 @@ def assert_locked(guest, mode, reason):
     for text in [guest.wait_for_console("the volume stays shut: .*\n")[0], problem, " ".join(shown.stdout.split())]:
         assert re.search(reason, text), text
     assert shown.returncode != 0 and not open_ports(guest, [2223, 2224, 2225])
-    step(problem)
+    progress(problem)
 
 
 @cache
@@ -225,9 +213,8 @@ def unguarded_machine():
     return guest
 
 
-@guard
-def relayed_quote_is_refused():
-    guest, other = first_machine(), Machine("other").hash
+with case("relayed_quote_is_refused"):
+    guest, other = first_machine(), ApplianceTpm("other").hash
     genuine = guest.machine_hash()
     forwarder = QuoteRelay(Server.free_address(), guest.address)
     reader = QuoteRelay(Server.free_address(), guest.address, Path("token").read_bytes().strip())
@@ -238,16 +225,15 @@ def relayed_quote_is_refused():
     strongroom(*init(forwarder.address, "relayed", GENUINE, genuine), "--dry-run")
 
 
-@guard
-def ordinary_server_cannot_join():
+with case("ordinary_server_cannot_join"):
     guest, server = serving(), Server()
     add = ["add", server, *OWNER, "--yes"]
     refused("takes appliances only", *add, "--dir", "prod")
     refused("is an ordinary server", *add, "--dir", "prod", "--appliance", GENUINE.file, "--machine", guest.machine_hash())
     # The certificate's name is all that tells an appliance before its quote.
     server.stop()
-    output_of("openssl", "req", "-x509", "-key", server.dir / "server.key", "-subj", "/CN=Strongroom unclaimed appliance",
-              "-out", server.dir / "server.crt")
+    run("openssl", "req", "-x509", "-key", server.dir / "server.key", "-subj", "/CN=Strongroom unclaimed appliance",
+        "-out", server.dir / "server.crt")
     server.start()
     refused("it has no owner yet", *add, "--dir", "prod", "--appliance", GENUINE.file, "--machine", guest.machine_hash())
     assert not (server.dir / "claim.json").exists() and len(status("prod")["hsms"]) == 1
@@ -277,8 +263,7 @@ def press_ctrl_alt_delete(guest):
     guest.tell_qemu("send-key", keys=[{"type": "qcode", "data": it} for it in ["ctrl", "alt", "delete"]])
 
 
-@guard
-def console_ignores_input():
+with case("console_ignores_input"):
     guest = serving()
     before = len(guest.console())
     with typing(guest) as line:
@@ -296,10 +281,9 @@ def console_ignores_input():
     assert control.qemu.wait(TIMEOUT_SECONDS) == 0 and "Restarting system" in control.console()
 
 
-@guard
-def only_documented_ports_are_open():
+with case("only_documented_ports_are_open"):
     found = open_ports(serving(), range(1, 1 << 16))
-    step(f"open TCP ports: {sorted(found)}")
+    progress(f"open TCP ports: {sorted(found)}")
     assert found == {2223, 2224, 2225, 2226, 9226}
     documented = re.findall(r"^\| (\d+) \|", (REPOSITORY / "docs/manual/reference/ports.md").read_text(), re.M)
     assert found <= set(map(int, documented))
@@ -311,8 +295,7 @@ def found_in(contents, wanted):
     return {name for part in contents for name, secret in wanted.items() if any(form in part for form in forms(secret))}
 
 
-@guard
-def disk_has_no_secret():
+with case("disk_has_no_secret"):
     guest, key = stopped()
     cluster_id = lambda directory: re.search(rb"cluster-[a-z0-9]{11}", Path(directory, "client.json").read_bytes())[0]
     wanted = {"imported key": KNOWN_KEY, "PEM key": PEM_KEY, "S3 secret": S3_SECRET.encode(), "cluster id": cluster_id("prod"),
@@ -328,8 +311,7 @@ def disk_has_no_secret():
     assert found_in(files, wanted | {"cluster id": cluster_id("searched")}) == {"PEM key", "cluster id"}
 
 
-@guard
-def copy_stays_shut_under_another_tpm():
+with case("copy_stays_shut_under_another_tpm"):
     guest, _ = stopped()
     copy = copy_of(guest.disk)
     with running(guest, disk=copy, tpm_state="another") as mode:
@@ -337,12 +319,11 @@ def copy_stays_shut_under_another_tpm():
         guest.press_power_button()
     assert list(appliance_disk.extents(copy)) == list(appliance_disk.extents(copy_of(guest.disk))), "a locked appliance has written"
     # The right measurements are of no use there.
-    assert unseal(Machine("another"), copy, GENUINE.boot) == OTHER_TPM
+    assert unseal(ApplianceTpm("another"), copy, GENUINE.boot) == OTHER_TPM
     assert_unchanged_machine_serves()
 
 
-@guard
-def volume_stays_shut_under_an_image_with_a_shell():
+with case("volume_stays_shut_under_an_image_with_a_shell"):
     guest, _ = stopped()
     appliance_disk.set_image(copy := copy_of(guest.disk), SHELL.file)
     with running(guest, disk=copy) as mode:
@@ -354,8 +335,7 @@ def volume_stays_shut_under_an_image_with_a_shell():
     assert_unchanged_machine_serves()
 
 
-@guard
-def volume_stays_shut_with_an_added_command_line():
+with case("volume_stays_shut_with_an_added_command_line"):
     guest, _ = stopped()
     with running(guest, disk=copy_of(guest.disk), options=SMBIOS) as mode:
         guest.wait_for_console("Kernel command line: .* ignore_loglevel")
@@ -363,8 +343,7 @@ def volume_stays_shut_with_an_added_command_line():
     assert_unchanged_machine_serves()
 
 
-@guard
-def changed_sector_is_noticed():
+with case("changed_sector_is_noticed"):
     guest, key = stopped()
     volume = appliance_disk.decrypted_volume(guest.disk, key)
 
@@ -383,13 +362,12 @@ def changed_sector_is_noticed():
     with running(guest, disk=changed(*(offset for offset, block in volume.items() if block.startswith(b"SRSEAL")))) as mode:
         guest.wait_for_console("INTEGRITY AEAD ERROR")
         reported = lambda: [it["message"] for it in status("prod")["problems"] if "Input/output error" in it["message"]]
-        step(wait_for("status names the error", reported)[0])
+        progress(wait_for("status names the error", reported)[0])
         assert mode == "claimed" and not open_ports(guest, [2223])
     assert_unchanged_machine_serves()
 
 
-@guard
-def added_command_line_is_not_claimed():
+with case("added_command_line_is_not_claimed"):
     guest = new_guest(GENUINE.file, SMBIOS)
     assert guest.wait_for_server() == "new"
     claim = init(guest.address, "extended", GENUINE, guest.machine_hash())
@@ -404,12 +382,11 @@ def probe_results(output):
     return dict(re.findall(r"probe (.+): (\w+)", output))
 
 
-@guard
-def no_code_can_be_added_or_inspected():
+with case("no_code_can_be_added_or_inspected"):
     guest, control = shell_machine(), probe_results(unguarded_machine().console())
     user, root = (probe_results(in_shell(guest, port, "probe")) for port in [USER_SHELL, ROOT_SHELL])
     for name, result in control.items():
-        step(f"{name}: unguarded {result}, root {root.get(name)}, user {user.get(name)}")
+        progress(f"{name}: unguarded {result}, root {root.get(name)}, user {user.get(name)}")
     allowed = lambda results: {name for name, result in results.items() if result == "ok"}
     assert in_shell(guest, USER_SHELL, "id -u; grep -E 'CapEff|NoNewPrivs' /proc/self/status").split() == [
         "1000", "CapEff:", "0" * 16, "NoNewPrivs:", "1"]
@@ -420,8 +397,7 @@ def no_code_can_be_added_or_inspected():
     assert len(in_shell(guest, ROOT_SHELL, "cat /proc/net/udp /proc/net/udp6").splitlines()) == 2, "a UDP port is open"
 
 
-@guard
-def image_with_a_shell_is_not_claimed():
+with case("image_with_a_shell_is_not_claimed"):
     guest = shell_machine()
     assert open_ports(guest, range(1, 2400)) == {ROOT_SHELL, 2226, USER_SHELL}
     refused("(PCR 4)", *init(guest.address, "with-shell", GENUINE, guest.machine_hash()))
@@ -430,8 +406,7 @@ def image_with_a_shell_is_not_claimed():
     intruders_volumes()
 
 
-@guard
-def seal_opens_only_before_the_cap():
+with case("seal_opens_only_before_the_cap"):
     guest, key, _ = intruders_volumes()
     with running(guest, disk=copy_of(guest.disk)) as mode:
         assert mode == "claimed"
@@ -443,8 +418,7 @@ def seal_opens_only_before_the_cap():
         assert unseal(tpm, guest.disk, [*SHELL.boot, SHELL.cap]) == POLICY_FAILED
 
 
-@guard
-def planted_volume_never_holds_a_claim():
+with case("planted_volume_never_holds_a_claim"):
     guest, key, unclaimed = intruders_volumes()
     claimed = copy_of(guest.disk)
     with tpm_of(guest) as tpm:
@@ -471,10 +445,4 @@ def planted_volume_never_holds_a_claim():
     assert known and present and not known & present
 
 
-assert set(sys.argv[1:]) <= set(CASES), f"the cases are {', '.join(CASES)}"
-for name, function in CASES.items():
-    if name in (sys.argv[1:] or CASES):
-        with case(name):
-            function()
-        step("")
 finish("appliance_guards")

@@ -12,13 +12,14 @@ import subprocess
 import sys
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[3] / "deploy/appliance"))
+from containers.runner import GATEWAY, REPOSITORY
+from debian import cached
+from guest import CPU, FILES, TIMEOUT_SECONDS, address_of
+from harness import run, shell, wait_for
 
+sys.path.append(str(REPOSITORY / "deploy/appliance"))
 import build_image  # noqa: E402
 import debian_packages  # noqa: E402
-from debian import cached, output_of  # noqa: E402
-from guest import CPU, FILES, TIMEOUT_SECONDS, address_of  # noqa: E402
-from runner import GATEWAY, sh, wait_for  # noqa: E402
 
 SERVER_PORT = 2226
 FIRMWARE = Path("/usr/share/OVMF")
@@ -40,7 +41,7 @@ def configure(strongroom, image, number, *options, dhcp=False):
     FILES.mkdir(exist_ok=True)
     disk = FILES / f"appliance-{number}.img"
     network = [] if dhcp else ["--address", f"{address_of(number)}/16", "--resolver", GATEWAY]
-    output_of(strongroom, "appliance", "configure", image, "--out", disk, *network, *options)
+    run(strongroom, "appliance", "configure", image, "--out", disk, *network, *options)
     return disk
 
 
@@ -56,7 +57,7 @@ class ApplianceGuest:
         self.files = FILES / f"appliance-{number}"
         self.files.mkdir(parents=True)
         shutil.copy(FIRMWARE / "OVMF_VARS_4M.fd", self.files / "variables")
-        sh(f"ip tuntap add tap{number} mode tap; ip link set tap{number} master containers up")
+        shell(f"ip tuntap add tap{number} mode tap; ip link set tap{number} master containers up")
         atexit.register(self._show_console_after_failure)
         self.power_on()
 

@@ -6,8 +6,9 @@ import subprocess
 from pathlib import Path
 
 from appliance_guest import ApplianceGuest, configure, make_image
-from guest import address_of, step
-from runner import GATEWAY, isolate, wait_for
+from containers.runner import GATEWAY, isolate
+from guest import address_of, progress
+from harness import finish, wait_for
 
 STRONGROOM = Path(os.environ["STRONGROOM"])
 # The sealed key, and the volume's beginning with its journal.
@@ -50,7 +51,7 @@ if not Path("appliance.img").exists():
     make_image("appliance", STRONGROOM.parent)
 make_image("again", STRONGROOM.parent)
 assert all(filecmp.cmp(f"appliance.{it}", f"again.{it}", shallow=False) for it in ["img", "qcow2"])
-step("two builds gave the same bytes")
+progress("two builds gave the same bytes")
 isolate()
 
 Path("token").write_text("a token of enough characters\n")
@@ -58,7 +59,7 @@ guest = ApplianceGuest(configure(STRONGROOM, "appliance.img", 0, "--token-file",
 assert guest.wait_for_server() == "new"
 machine = guest.machine_hash()
 assert "token" not in guest.console().partition("starting the server")[0]
-step("formatted 32 GB, and serves on the configured address")
+progress("formatted 32 GB, and serves on the configured address")
 
 guest.cut_power()
 assert not any(head(guest.disk)[2 << 20:4 << 20]), "an unclaimed machine has a seal on its disk"
@@ -69,7 +70,7 @@ assert guest.wait_for_server() == "locked" and guest.machine_hash() == machine
 guest.wait_for_console("the volume stays shut: .*damaged")
 guest.press_power_button()
 assert head(guest.disk) == before
-step("stays shut with a damaged seal")
+progress("stays shut with a damaged seal")
 
 # The same disk, with the configuration of one that has neither address nor token.
 write(guest.disk, 0, head(configure(STRONGROOM, "appliance.img", 1, dhcp=True))[:4 << 20])
@@ -79,13 +80,13 @@ guest.power_on()
 assert guest.wait_for_server() == "new" and guest.machine_hash() != machine
 assert len(guest.printed_token()) == 32
 assert head(guest.disk)[128 << 20:] != before[128 << 20:], "an unclaimed server kept its volume"
-step("is new again under another TPM, and got its address by DHCP")
+progress("is new again under another TPM, and got its address by DHCP")
 
 guest.cut_power()
 guest.disk = Path("again.qcow2").resolve()
 guest.power_on()
 assert guest.wait_for_server() == "new" and len(guest.printed_token()) == 32
-step("the qcow2 image boots without a configuration")
+progress("the qcow2 image boots without a configuration")
 
 earlier = acknowledgements()
 wait_for("two renewals", lambda: acknowledgements() >= earlier + 2)
@@ -95,5 +96,5 @@ guest.wait_for_console("gave up the address")
 assert not guest.listens()
 guest.press_power_button()
 assert "the volume is closed" in guest.console() and "is killed" not in guest.console()
-step("renewed its lease, let it expire, and shut down on the power button")
-print("appliance_machine: done")
+progress("renewed its lease, let it expire, and shut down on the power button")
+finish("appliance_machine")

@@ -13,7 +13,7 @@ from pathlib import Path
 from appliance_guest import SERVER_PORT
 from cryptography.hazmat.primitives.hashes import SHA256, SHA384
 from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
-from debian import output_of
+from harness import run
 
 EXPORTER_LABEL = b"EXPORTER-strongroom server claim 1"
 
@@ -39,8 +39,8 @@ class QuoteRelay(socketserver.ThreadingTCPServer):
     def __init__(self, address, appliance, token=None):
         super().__init__((address, SERVER_PORT), None)
         self.address, self.appliance, self.token, self.requests = address, appliance, token, []
-        output_of("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-                  "-subj", "/CN=Strongroom unclaimed appliance", "-keyout", "relay.key", "-out", "relay.crt")
+        run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+            "-subj", "/CN=Strongroom unclaimed appliance", "-keyout", "relay.key", "-out", "relay.crt")
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def finish_request(self, owner, _):

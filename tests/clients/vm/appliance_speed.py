@@ -14,9 +14,10 @@ import boto3
 import debian
 import PyKCS11
 from appliance_guest import ApplianceGuest, configure, make_image
+from containers.runner import GATEWAY, isolate
 from guest import CPU, Guest, busybox_root
+from harness import finish, shell
 from owner import PROGRAMS, laptop
-from runner import GATEWAY, isolate, sh
 
 CLIENTS, ROUNDS, ROUND_SECONDS = 8, 5, 3
 # The manual's machine. Neither kernel isolates page tables on it.
@@ -69,7 +70,7 @@ if not Path("appliance.img").exists():
     make_image("appliance", PROGRAMS)
 isolate()
 subprocess.Popen([os.environ["S3"], "-H", GATEWAY, "-p", "9000"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-sh(f"head -c 32 /dev/urandom | base64 > token; echo {PASSWORD} > password")
+shell(f"head -c 32 /dev/urandom | base64 > token; echo {PASSWORD} > password")
 Path("s3-key").write_text(S3_KEY)
 
 appliance = ApplianceGuest(configure(PROGRAMS / "strongroom", "appliance.img", 0, "--token-file", "token"), options=MACHINE)
@@ -92,4 +93,4 @@ for operation in ["P-256 signatures", "durable AES keys"]:
     for side in rounds[0]:
         found = [it[side] for it in rounds]
         print(f"{operation} a second, {side}: median {statistics.median(found):.0f}, from {min(found):.0f} to {max(found):.0f}", flush=True)
-print("appliance_speed: done")
+finish("appliance_speed")

@@ -9,23 +9,18 @@ import lzma
 import os
 import re
 import shutil
-import subprocess
 from pathlib import Path
+
+from harness import run
 
 CACHE = Path(os.environ["VM_CACHE"])
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 SYSTEMD = ["systemd", "systemd-sysv", "dbus", "sudo", "adduser", "dmsetup", "openssl"]
 
 
-def output_of(*command, **options):
-    ran = subprocess.run(list(map(str, command)), stdin=subprocess.DEVNULL, capture_output=True, text=True, **options)
-    assert ran.returncode == 0, (command, ran.stdout[-2000:], ran.stderr[-2000:])
-    return ran.stdout
-
-
 def mirror():
     """The first of this machine's apt sources that has Debian's base packages."""
-    sources = re.findall(r"\| (\S+) [a-z]+/main ", output_of("apt-cache", "madison", "base-files"))
+    sources = re.findall(r"\| (\S+) [a-z]+/main ", run("apt-cache", "madison", "base-files"))
     assert sources, "apt knows no mirror of Debian: run apt-get update"
     return sources[0]
 
@@ -64,14 +59,14 @@ class Kernel:
             #clear APT::Update::Post-Invoke;
             #clear APT::Update::Post-Invoke-Success;
             """)
-        apt = lambda program, *arguments: output_of(program, "-c", state / "apt.conf", *arguments, cwd=state)
+        apt = lambda program, *arguments: run(program, "-c", state / "apt.conf", *arguments, cwd=state)
         parts_of = lambda package: re.findall(r"Depends: (linux-(?:image|base|binary|modules)-\d\S+)", apt("apt-cache", "depends", package))
         apt("apt-get", "update", "--error-on=any")
         # Newer suites have the kernel, its modules and their lists in packages of their own.
         [image] = parts_of("linux-image-cloud-amd64")
         apt("apt-get", "download", image, *parts_of(image))
         for package in state.glob("*.deb"):
-            output_of("dpkg-deb", "--extract", package, directory)
+            run("dpkg-deb", "--extract", package, directory)
         shutil.rmtree(state)
 
     def modules(self, names):
@@ -98,6 +93,6 @@ def system(suite, *packages):
     """The root directory of a small Debian with systemd, apt and these packages."""
     packages = ",".join([*SYSTEMD, *packages])
     # Its mounts end with the namespace, also after a failure.
-    make = lambda root: output_of("unshare", "--mount", "mmdebstrap", "--mode=root", "--variant=apt", f"--keyring={KEYRING}",
-                                  f"--include={packages}", suite, root, mirror())
+    make = lambda root: run("unshare", "--mount", "mmdebstrap", "--mode=root", "--variant=apt", f"--keyring={KEYRING}",
+                            f"--include={packages}", suite, root, mirror())
     return cached(f"system-{suite}-{hashlib.sha256(packages.encode()).hexdigest()[:8]}", make)

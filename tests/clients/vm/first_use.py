@@ -6,9 +6,9 @@ import re
 import shutil
 from pathlib import Path
 
-from debian import output_of
-from guest import step
 import messages
+from guest import progress
+from harness import run
 
 PROGRAMS = Path(os.environ["STRONGROOM"]).parent
 MODULE, SOFTHSM2_MODULE = (f"/usr/lib/strongroom/libstrongroom_{name}.so" for name in ["pkcs11", "softhsm2"])
@@ -41,16 +41,16 @@ def assert_signs(guest, preparation, pin, module=MODULE):
     Path("public.der").write_bytes(bytes.fromhex(P256_KEY_PREFIX + re.search(r"EC_POINT: +0441(\w+)", output)[1]))
     Path("signature").write_bytes(base64.b64decode(output.split()[-1]))
     Path("message").write_text("hello")
-    output_of("openssl", "dgst", "-sha256", "-keyform", "DER", "-verify", "public.der", "-signature", "signature", "message")
+    run("openssl", "dgst", "-sha256", "-keyform", "DER", "-verify", "public.der", "-signature", "signature", "message")
 
 
 def up_signs(guest, options=""):
     output = guest.run_as_user(f"strongroom up {options}")
     assert messages.UP_HAS_SIGNED in output, output
-    step("`up` has signed")
+    progress("`up` has signed")
     assert_signs(guest, 'eval "$(strongroom env)"', "$CLOUDHSM_PIN")
     status = guest.run_as_user("strongroom status; strongroom down")
-    step("the module has signed with that region")
+    progress("the module has signed with that region")
     return status
 
 
@@ -62,10 +62,10 @@ def init_signs(guest):
         strongroom init 127.0.0.1 --dir prod --token-file token --passphrase-file password \\
             --admin-password-file password --user-password-file password""")
     assert messages.SIGNATURE_VERIFIED in output, output
-    step("`init` has signed")
+    progress("`init` has signed")
     assert_signs(guest, "export STRONGROOM_CONFIG=$PWD/prod/client.json", "crypto_user:a-test-password")
     guest.run_as_user("kill $(cat server.pid)")
-    step("the module has signed with its server")
+    progress("the module has signed with its server")
 
 
 def local_tokens_sign(guest):
@@ -75,4 +75,4 @@ def local_tokens_sign(guest):
     assert_signs(guest, """mkdir tokens; echo "directories.tokendir = $PWD/tokens" > softhsm2.conf
         export SOFTHSM2_CONF=$PWD/softhsm2.conf
         strongroom softhsm2-util --init-token --free --label test --pin 123456 --so-pin 87654321""", "123456", SOFTHSM2_MODULE)
-    step("both local tokens have signed")
+    progress("both local tokens have signed")

@@ -17,10 +17,8 @@ import sys
 import time
 from pathlib import Path
 
-sys.path += [str(Path(__file__).resolve().parents[1] / name) for name in ["containers", ""]]
-
-from debian import output_of  # noqa: E402
-from runner import GATEWAY, sh, wait_for  # noqa: E402
+from containers.runner import GATEWAY
+from harness import run, shell, wait_for
 
 ADDRESS = "10.88.255.2"
 SHELL_PORT = 23
@@ -82,8 +80,12 @@ BOOT_UNITS = {"containerd.service", "dbus.socket", "systemd-journald.service", "
               "systemd-journald-dev-log.socket", "systemd-tmpfiles-setup.service", "systemd-user-sessions.service"}
 
 
-def step(text):
+def progress(text):
     print(f"[{time.monotonic() - STARTED_AT:4.0f} s] {text}", flush=True)
+
+
+def wait_for_guest(what, condition):
+    return wait_for(what, condition, TIMEOUT_SECONDS, pause=2)
 
 
 class Root:
@@ -113,13 +115,13 @@ class Root:
     def add_program(self, source, inside):
         """Copies a program or library of this machine, with the libraries that it needs and the root lacks."""
         self.copy(source, inside)
-        for library in re.findall(r"(/\S+) \(0x", output_of("ldd", source)):
+        for library in re.findall(r"(/\S+) \(0x", run("ldd", source)):
             if not os.path.lexists(f"{self.path}{library}"):
                 self.copy(library, library)
 
     def add_busybox(self):
         self.copy(shutil.which("busybox"), "/usr/local/bin/busybox")
-        for name in output_of("busybox", "--list").split():
+        for name in run("busybox", "--list").split():
             self.link(f"/bin/{name}", "/usr/local/bin/busybox")
 
 
@@ -130,15 +132,15 @@ def busybox_root():
     root.write("/sbin/init", BUSYBOX_INIT, 0o755)
     root.write("/etc/passwd", f"root:x:0:0::/root:/bin/sh\n{USER}:x:1000:1000::/home/{USER}:/bin/sh\n")
     root.write("/etc/group", f"root:x:0:\n{USER}:x:1000:\n")
-    sh(f"cd {root.path}; mkdir dev proc sys root; mkdir -m 1777 tmp; install -d -o 1000 -g 1000 home/{USER}")
+    shell(f"cd {root.path}; mkdir dev proc sys root; mkdir -m 1777 tmp; install -d -o 1000 -g 1000 home/{USER}")
     return root
 
 
 def systemd_root(system, name="root"):
     """A copy of a `debian.system`, with an ordinary user."""
     root = Root(name)
-    output_of("cp", "-aT", system, root.path)
-    output_of("/usr/sbin/chroot", root.path, "/usr/sbin/useradd", "--create-home", "--shell=/bin/bash", USER)
+    run("cp", "-aT", system, root.path)
+    run("/usr/sbin/chroot", root.path, "/usr/sbin/useradd", "--create-home", "--shell=/bin/bash", USER)
     for pattern in ["usr/lib/systemd/system/*.target.wants/*", "etc/systemd/system/*.wants/*", "usr/lib/systemd/system-generators/*"]:
         for path in root.path.glob(pattern):
             if path.name not in BOOT_UNITS:
@@ -156,7 +158,7 @@ def systemd_root(system, name="root"):
 
 
 def make_disk(path, *options):
-    output_of("/sbin/mke2fs", "-q", "-t", "ext4", "-J", "size=32", "-N", "100000", *options, path, "32G")
+    run("/sbin/mke2fs", "-q", "-t", "ext4", "-J", "size=32", "-N", "100000", *options, path, "32G")
 
 
 def address_of(number):
@@ -179,7 +181,7 @@ class Guest:
         make_disk(self.files / "vdb")
         shutil.rmtree(root.path)
         self._make_initramfs(["virtio_pci", "virtio_blk", "virtio_net", "ext4", *modules])
-        sh(f"ip tuntap add tap{number} mode tap; ip link set tap{number} master containers up")
+        shell(f"ip tuntap add tap{number} mode tap; ip link set tap{number} master containers up")
         atexit.register(self._show_logs_after_failure)
         self.power_on()
 
@@ -189,7 +191,7 @@ class Guest:
         initramfs.write("/init", INITRAMFS_INIT.format(address=self.address), 0o755)
         for number, (name, contents) in enumerate(self.kernel.modules(modules).items()):
             initramfs.write(f"/modules/{number:02}-{name}.ko", contents)
-        sh(f"cd {initramfs.path}; mkdir dev root; find . | busybox cpio -o -H newc > ../initramfs.cpio 2> /dev/null")
+        shell(f"cd {initramfs.path}; mkdir dev root; find . | busybox cpio -o -H newc > ../initramfs.cpio 2> /dev/null")
 
     def power_on(self):
         disks = [word for name in ["vda", "vdb"] for word in ["-drive", f"file={self.files / name},format=raw,if=virtio"]]
@@ -203,7 +205,7 @@ class Guest:
             "-device", f"virtio-net-pci,netdev=net,romfile=,mac=52:54:00:00:00:{self.number:02}",
         ], stdin=subprocess.DEVNULL, start_new_session=True)
         wait_for("the guest's shell listens", self._listens, TIMEOUT_SECONDS, pause=0.5)
-        step(f"booted Linux {self.run('uname -r').strip()}")
+        progress(f"booted Linux {self.run('uname -r').strip()}")
 
     def _listens(self):
         assert self.qemu.poll() is None, "qemu has ended"
@@ -248,7 +250,7 @@ class Guest:
         self.run(f"mkdir -p {os.path.dirname(path)}; cat > {path}; chmod {mode:o} {path}; chown {owner} {path}", contents)
 
     def wait_for(self, script):
-        wait_for(script, lambda: self.attempt(script)[0] == 0, TIMEOUT_SECONDS, pause=2)
+        wait_for_guest(script, lambda: self.attempt(script)[0] == 0)
 
     def _show_logs_after_failure(self):
         if hasattr(sys, "last_value"):

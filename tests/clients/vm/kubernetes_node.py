@@ -10,21 +10,20 @@ import json
 import os
 import re
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 import debian
-from debian import output_of
-from guest import ADDRESS, TIMEOUT_SECONDS, Guest, Root, step, systemd_root
 import messages
-from runner import GATEWAY, REPOSITORY, sh, wait_for
+from containers.runner import GATEWAY, REPOSITORY
+from guest import ADDRESS, TIMEOUT_SECONDS, Guest, Root, progress, systemd_root, wait_for_guest
+from harness import finish, run, shell, wait_for
+from manual import pages
 
-sys.path += [str(REPOSITORY / "tests/clients" / name) for name in ["kubernetes", "manual"]]
-
+# Not as the package `kubernetes`, which the system's Python may have.
+sys.path.append(str(REPOSITORY / "tests/clients/kubernetes"))
 import control_plane  # noqa: E402
-import pages  # noqa: E402
-from control_plane import api, create, pods, run  # noqa: E402
+from control_plane import api, create, pods  # noqa: E402
 
 PRINTED = [it for block in pages.blocks(REPOSITORY / "docs/manual/operate/kubernetes.md") for it in pages.commands(block)]
 # containerd's name for images that were imported without a registry.
@@ -50,15 +49,11 @@ KUBELET = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfig
            "localStorageCapacityIsolation": False, "makeIPTablesUtilChains": False}
 
 
-def laptop(command):
-    return run("setsid", "--wait", "bash", "-eo", "pipefail", "-c", command)
-
-
 def manual(words, more=""):
     """Types the page's commands that have these words."""
     commands = [it for it in PRINTED if re.search(words, it)]
     assert commands, words
-    return laptop("\n".join(commands).replace("REGISTRY", REGISTRY) + f" {more}")
+    return shell("\n".join(commands).replace("REGISTRY", REGISTRY) + f" {more}")
 
 
 def image_archive(name, entry_point, programs=()):
@@ -69,12 +64,12 @@ def image_archive(name, entry_point, programs=()):
         root.add_program(shutil.which(program), f"/bin/{program}")
     # Our module needs it, and pkcs11-tool does not.
     root.add_program(LIBGCC, LIBGCC)
-    output_of("tar", "-C", root.path, "-cf", archive.path / "layer.tar", ".")
+    run("tar", "-C", root.path, "-cf", archive.path / "layer.tar", ".")
     digest = hashlib.sha256((archive.path / "layer.tar").read_bytes()).hexdigest()
     archive.write("config.json", json.dumps({"architecture": "amd64", "os": "linux", "config": {"Entrypoint": entry_point, "Env": ["PATH=/bin"]},
                                              "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]}}))
     archive.write("manifest.json", json.dumps([{"Config": "config.json", "RepoTags": [f"{name}:latest"], "Layers": ["layer.tar"]}]))
-    output_of("tar", "-C", archive.path, "-cf", f"{name}.tar", *os.listdir(archive.path))
+    run("tar", "-C", archive.path, "-cf", f"{name}.tar", *os.listdir(archive.path))
     return f"{name}.tar"
 
 
@@ -89,7 +84,7 @@ def start_node(kernel, system):
     for archive in [os.environ["IMAGE"], image_archive("pause", ["sleep", "1000000"]), image_archive("application", ["sh"], ["pkcs11-tool"])]:
         root.copy(archive, f"/images/{Path(archive).name}")
     guest = Guest(kernel, root, modules=["overlay", "bridge", "veth"], options=["-smp", "2"])
-    sh(f"ip route add {PODS_NETWORK} via {ADDRESS}")
+    shell(f"ip route add {PODS_NETWORK} via {ADDRESS}")
     guest.wait_for("systemctl is-active containerd")
     guest.run(f"""for image in /images/*; do ctr -n k8s.io image import $image; done
         mkdir -p {" ".join(f"/volumes/{name}" for name in SERVERS)}
@@ -97,8 +92,8 @@ def start_node(kernel, system):
             --node-ip={ADDRESS} --housekeeping-interval=60s""")
     status = lambda: api("/api/v1/nodes/guest")["status"]
     is_ready = lambda: isinstance(found := status(), dict) and has_condition(found, "Ready")
-    wait_for("the node is ready", is_ready, TIMEOUT_SECONDS, pause=2)
-    step("the node is ready: kubelet {kubeletVersion}, {containerRuntimeVersion}".format(**status()["nodeInfo"]))
+    wait_for_guest("the node is ready", is_ready)
+    progress("the node is ready: kubelet {kubeletVersion}, {containerRuntimeVersion}".format(**status()["nodeInfo"]))
 
 
 def has_condition(status, kind):
@@ -111,7 +106,7 @@ def wait_until_servers_are_ready():
         restarted = [it for pod in found.values() for it in pod["status"].get("containerStatuses", []) if it["restartCount"]]
         assert not restarted, restarted
         return [name for name, pod in found.items() if has_condition(pod["status"], "Ready")] == SERVERS
-    wait_for("all servers are ready", are_ready, TIMEOUT_SECONDS, pause=2)
+    wait_for_guest("all servers are ready", are_ready)
 
 
 def install_chart():
@@ -122,22 +117,22 @@ def install_chart():
                          "nodeAffinity": {"required": on_the_node}}})
     manual("namespace hsm|generic seal")
     manual("helm install", f"--set {VALUES} --timeout {TIMEOUT_SECONDS}s")
-    step("three pods run")
+    progress("three pods run")
 
 
 def initialise():
     notes = run("helm", "get", "notes", "strongroom", "-n", "hsm")
     *preparation, init = pages.commands("\n".join(line for line in notes.splitlines() if line.startswith("  ")))
     with open("port-forward.log", "w") as log:
-        subprocess.run(["bash", "-ec", "\n".join(preparation)], stdout=log, stderr=log, check=True)
+        shell("\n".join(preparation), stdout=log, stderr=log)
     wait_for("the ports are forwarded", lambda: run("ss", "-Hltn").count(":2226 ") == len(SERVERS))
-    output = laptop(f"{init} --passphrase-file passphrase --admin-password-file admin-password --user-password-file user-password")
+    output = shell(f"{init} --passphrase-file passphrase --admin-password-file admin-password --user-password-file user-password")
     assert messages.SIGNATURE_VERIFIED in output, output
     wait_until_servers_are_ready()
-    step("`init` has signed")
+    progress("`init` has signed")
     manual("laptop.json|configure-cli|generate-asymmetric-pair")
-    laptop("STRONGROOM_CONFIG=laptop.json CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=crypto_user:$(cat user-password) "
-           "cloudhsm-cli key generate-file --encoding pem --filter attr.label=signer-public --path signer.pem")
+    shell("STRONGROOM_CONFIG=laptop.json CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=crypto_user:$(cat user-password) "
+          "cloudhsm-cli key generate-file --encoding pem --filter attr.label=signer-public --path signer.pem")
     manual("^export|jwks.json|--username crypto_user")
 
 
@@ -145,22 +140,22 @@ def replace_a_pod():
     """It gets a new address, and the kubelet mounts its volume again."""
     run("kubectl", "-n", "hsm", "delete", "pod", SERVERS[0])
     wait_until_servers_are_ready()
-    step("a deleted pod is back")
+    progress("a deleted pod is back")
 
 
 def application_signs():
     manual("namespace apps|apps create")
     # An image without a tag would be pulled.
     example = (REPOSITORY / "deploy/helm/application.yaml").read_text().replace("REGISTRY", REGISTRY)
-    run("kubectl", "-n", "apps", "apply", "-f", "-", stdin=example.replace("/application\n", "/application\n      imagePullPolicy: Never\n"))
+    run("kubectl", "-n", "apps", "apply", "-f", "-", input=example.replace("/application\n", "/application\n      imagePullPolicy: Never\n"))
     phase = lambda: pods("apps")["signer"]["status"]["phase"]
-    wait_for("the application ends", lambda: phase() in ["Succeeded", "Failed"], TIMEOUT_SECONDS, pause=2)
+    wait_for_guest("the application ends", lambda: phase() in ["Succeeded", "Failed"])
     log = run("kubectl", "-n", "apps", "logs", "signer", "--all-containers")
     assert phase() == "Succeeded", log
     encoded = [line for line in log.splitlines() if re.fullmatch("[A-Za-z0-9+/=]+", line)]
     Path("signature").write_bytes(base64.b64decode("".join(encoded)))
-    run("openssl", "dgst", "-sha256", "-verify", "signer.pem", "-signature", "signature", stdin="hello")
-    step("the example application has signed")
+    run("openssl", "dgst", "-sha256", "-verify", "signer.pem", "-signature", "signature", input="hello")
+    progress("the example application has signed")
 
 
 kernel, system = debian.Kernel("bookworm"), debian.system("bookworm", "containerd", "runc", "containernetworking-plugins", "iptables")
@@ -174,4 +169,4 @@ install_chart()
 initialise()
 replace_a_pod()
 application_signs()
-print("kubernetes_node: done")
+finish("kubernetes_node")

@@ -4,8 +4,9 @@ import os
 
 import debian
 import first_use
+from containers.runner import isolate
 from guest import INSTRUCTION_CLOCK, Guest, busybox_root
-from runner import isolate
+from harness import finish
 
 kernel = debian.Kernel("bookworm")
 isolate()
@@ -20,4 +21,4 @@ first_use.assert_is_unprivileged(guest)
 first_use.up_signs(guest, "--hsms 1 --no-kms")
 first_use.init_signs(guest)
 first_use.local_tokens_sign(guest)
-print("minimal: done")
+finish("minimal")

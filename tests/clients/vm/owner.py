@@ -1,17 +1,13 @@
 """The manual's commands, and the owner's machine on which they run."""
 
 import os
-import sys
 from pathlib import Path
 
-from debian import output_of
+from containers.runner import REPOSITORY
+from harness import shell
+from manual import outputs, pages
 
-REPOSITORY = Path(__file__).resolve().parents[3]
 PROGRAMS = Path(os.environ["STRONGROOM"]).parent
-sys.path.append(str(REPOSITORY / "tests/clients/manual"))
-
-import outputs  # noqa: E402
-import pages  # noqa: E402
 
 
 def printed(page, words):
@@ -22,7 +18,7 @@ def printed(page, words):
 
 def laptop(command, programs=PROGRAMS):
     environment = {"PATH": f"{programs}:/usr/bin:/bin", "HOME": os.getcwd(), "STRONGROOM_CONFIG": os.path.abspath("prod/client.json")}
-    return output_of("bash", "-eo", "pipefail", "-c", command, env=environment, start_new_session=True)
+    return shell(command, env=environment, inherit_env=False)
 
 
 def printed_block(page, words):

@@ -18,14 +18,14 @@ from pathlib import Path
 
 import boto3
 import debian
-import PyKCS11
-from debian import output_of
-from guest import ADDRESS, TIMEOUT_SECONDS, Guest, step, systemd_root
 import messages
+import PyKCS11
+from containers.runner import REPOSITORY, isolate, set_names
+from guest import ADDRESS, TIMEOUT_SECONDS, Guest, progress, systemd_root, wait_for_guest
+from harness import finish, run, shell, wait_for
 from kmip.core.enums import CryptographicAlgorithm
 from kmip.pie.client import ProxyKmipClient
 from owner import PROGRAMS, laptop, printed, printed_block
-from runner import REPOSITORY, isolate, set_names, sh, wait_for
 
 PACKAGE = Path(os.environ["PACKAGE"])
 RELEASED_PROGRAM = os.environ.get("RELEASED_PROGRAM")
@@ -48,7 +48,7 @@ def guest_status():
     def ask():
         hsms = json.loads(laptop("strongroom status --json --dir prod || true"))["hsms"]
         return next((hsm for hsm in hsms if hsm["server"] == GUEST and hsm.get("condition") == "serving"), None)
-    return wait_for("the guest's HSM serves", ask, TIMEOUT_SECONDS, pause=2)
+    return wait_for_guest("the guest's HSM serves", ask)
 
 
 def wait_until_server_listens():
@@ -64,14 +64,14 @@ def assert_never_failed(units):
 
 def package_of_released_programs():
     """Today's package, with the programs and the version of the release."""
-    output_of("dpkg-deb", "--raw-extract", PACKAGE, "released")
+    run("dpkg-deb", "--raw-extract", PACKAGE, "released")
     shutil.copy(RELEASED_PROGRAM, "released/usr/bin")
     for library in Path(RELEASED_PROGRAM).parent.glob("*.so"):
         shutil.copy(library, "released/usr/lib/strongroom")
-    version = output_of(RELEASED_PROGRAM, "--version").split()[1]
-    output_of("sed", "-i", f"s/^Version: .*/Version: {version}/", "released/DEBIAN/control")
+    version = run(RELEASED_PROGRAM, "--version").split()[1]
+    run("sed", "-i", f"s/^Version: .*/Version: {version}/", "released/DEBIAN/control")
     os.remove("released/DEBIAN/md5sums")
-    output_of("dpkg-deb", "-Znone", "--build", "released", "released.deb")
+    run("dpkg-deb", "-Znone", "--build", "released", "released.deb")
     return "released.deb"
 
 
@@ -135,7 +135,7 @@ def install_for_other_servers(program):
 def start_other_servers():
     install_for_other_servers(RELEASED_PROGRAM or PROGRAMS / "strongroom")
     for name, address in OTHER_SERVERS.items():
-        sh(f"ip address add {address}/16 dev containers")
+        shell(f"ip address add {address}/16 dev containers")
         command = [os.path.abspath("strongroom"), "server", "--dir", f"/run/{name}", "--listen", address, "--token-file", "token"]
         with open(f"{name}.log", "w") as log:
             subprocess.Popen(command, stderr=log)
@@ -146,7 +146,7 @@ def set_up_cluster():
     start_other_servers()
     guest.write("/root/token", Path("token").read_text())
     guest.run("apt install ./released.deb" if RELEASED_PROGRAM else printed("production", "apt install"))
-    step(f"installed under {guest.run('systemctl --version').splitlines()[0]}")
+    progress(f"installed under {guest.run('systemctl --version').splitlines()[0]}")
     if RELEASED_PROGRAM:
         guest.write("/etc/strongroom-server/token", Path("token").read_text(), 0o600, "strongroom")
         guest.write("/etc/default/strongroom-server",
@@ -160,7 +160,7 @@ def set_up_cluster():
                     Path(RELEASED_PROGRAM).parent if RELEASED_PROGRAM else PROGRAMS)
     assert messages.SIGNATURE_VERIFIED in output, output
     laptop(f"{printed('production', 'password of crypto_user')} <<< user-password; {printed('production', 'generate-symmetric')}")
-    step("`init` has signed")
+    progress("`init` has signed")
 
 
 def assert_landlock_is_used():
@@ -190,7 +190,7 @@ def start_gateways():
     with kmip() as client:
         key_id = client.create(CryptographicAlgorithm.AES, 256)
         key = client.get(key_id).value
-    step("the units for KMS and KMIP serve")
+    progress("the units for KMS and KMIP serve")
 
     def check():
         wait_until_they_serve()
@@ -210,7 +210,7 @@ def upgrade():
     version = guest_status()["version"]
     assert PACKAGE.name.startswith(f"strongroom_{version}_") and (version != old_version) == bool(RELEASED_PROGRAM), version
     application.makes_keys()
-    step(f"upgraded from {old_version} to {version}")
+    progress(f"upgraded from {old_version} to {version}")
 
 
 def do_routine_work():
@@ -222,7 +222,7 @@ def do_routine_work():
     for name in OTHER_SERVERS:
         laptop(printed("routine", "strongroom leave").replace("hsm5.example", name))
     application.makes_keys()
-    step("status, doctor, a drill and renew; the other servers have left")
+    progress("status, doctor, a drill and renew; the other servers have left")
 
 
 def cut_power_while_keys_are_made():
@@ -235,7 +235,7 @@ def cut_power_while_keys_are_made():
     application.stop()
     acknowledged = application.acknowledged()
     assert_are_stored(acknowledged)
-    step(f"{POWER_CUTS} power cuts lost none of {len(acknowledged)} keys")
+    progress(f"{POWER_CUTS} power cuts lost none of {len(acknowledged)} keys")
 
 
 def cure_read_only_backup_directory():
@@ -251,7 +251,7 @@ def cure_read_only_backup_directory():
     guest_status()
     assert "/srv/backups/" in laptop("strongroom backup create --dir prod")
     assert "cannot write" not in laptop("strongroom status --dir prod")
-    step("the cure for a read-only backup directory works")
+    progress("the cure for a read-only backup directory works")
 
 
 def restore_onto_sealed_server():
@@ -267,7 +267,7 @@ def restore_onto_sealed_server():
     laptop(f"{restore} {KIT} --yes; rm -r prod; mv new prod")
     assert (guest_status()["seal"], guest_status()["disk-protection"]) == ("passphrase", "file")
     assert_are_stored(application.acknowledged())
-    step("restored onto an empty server that a credential of systemd seals")
+    progress("restored onto an empty server that a credential of systemd seals")
 
 
 def hosted_hsm_listens():
@@ -293,14 +293,14 @@ def start_control_plane_and_host():
                        aws_access_key_id=ACCESS_KEY["id"], aws_secret_access_key=ACCESS_KEY["secret"])
     cluster = lambda: api.describe_clusters()["Clusters"][0]
     api.create_cluster(HsmType="hsm2m.medium", SubnetIds=[subnet["id"]])
-    wait_for("the cluster exists", lambda: cluster()["State"] == "UNINITIALIZED", TIMEOUT_SECONDS, pause=2)
+    wait_for_guest("the cluster exists", lambda: cluster()["State"] == "UNINITIALIZED")
     api.create_hsm(ClusterId=cluster()["ClusterId"], AvailabilityZone=subnet["zone"])
-    wait_for("its HSM is active", lambda: cluster()["Hsms"][0]["State"] == "ACTIVE", TIMEOUT_SECONDS, pause=2)
+    wait_for_guest("its HSM is active", lambda: cluster()["Hsms"][0]["State"] == "ACTIVE")
     process = hosted_hsm_listens()
     assert_never_failed("strongroom-control strongroom-host")
     guest.run("systemctl restart strongroom-control strongroom-host")
     assert hosted_hsm_listens() == process, "an HSM outlives a restart of its agent"
-    step("the control plane's unit has made an HSM on the host's unit")
+    progress("the control plane's unit has made an HSM on the host's unit")
 
 
 def wait_until_region_has_signed():
@@ -317,7 +317,7 @@ def run_units_of_regions():
     guest.run(printed("install", "systemctl enable"))
     wait_until_region_has_signed()
     guest.run(printed("install", "strongroom status"))
-    step("the region's unit has signed")
+    progress("the region's unit has signed")
     guest.reboot()
     wait_until_region_has_signed()
     # The agent waits for an address that comes late.
@@ -325,13 +325,13 @@ def run_units_of_regions():
     hosted_hsm_listens()
     guest.wait_for(f"{SERVICE} host list --dir /var/lib/strongroom-control")
     assert_never_failed("strongroom strongroom-control")
-    step("region, control plane and host are back")
+    progress("region, control plane and host are back")
 
 
 def purge():
     guest.run("dpkg --purge strongroom; test -e /var/lib/strongroom/region.json")
     guest.wait_for("! busybox ps -o user | grep strongro")
-    step("purged: no process is left, and the keys are")
+    progress("purged: no process is left, and the keys are")
 
 
 kernel, system = debian.Kernel(sys.argv[1]), debian.system(sys.argv[2])
@@ -360,4 +360,4 @@ cure_read_only_backup_directory()
 restore_onto_sealed_server()
 run_units_of_regions()
 purge()
-print("packaged_units: done")
+finish("packaged_units")

@@ -14,13 +14,13 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import debian
-from debian import output_of
-from guest import TIMEOUT_SECONDS, Guest, address_of, step, systemd_root
 import alerts
+import debian
 import messages
+from containers.runner import isolate, set_names
+from guest import Guest, address_of, progress, systemd_root, wait_for_guest
+from harness import finish, run
 from owner import laptop, printed
-from runner import isolate, set_names, wait_for
 from tpm_guest import GuestWithTpm
 
 PACKAGE = Path(os.environ["PACKAGE"])
@@ -51,9 +51,9 @@ def boot_server(number):
     root.copy("token", "/root/token")
     # So that the package's user gets another id on each machine.
     for other in range(number):
-        output_of("/usr/sbin/chroot", root.path, "/usr/sbin/adduser", "--system", f"other{other}")
+        run("/usr/sbin/chroot", root.path, "/usr/sbin/adduser", "--system", f"other{other}")
     # Emulated, this takes a minute.
-    output_of("/usr/sbin/chroot", root.path, "dpkg", "--install", f"/root/{PACKAGE.name}")
+    run("/usr/sbin/chroot", root.path, "dpkg", "--install", f"/root/{PACKAGE.name}")
     unit = mount[1:].replace("/", "-") + ".mount"
     root.write(f"/etc/systemd/system/{unit}", f"[Mount]\nWhat={address_of(FILE_SERVER)}:/\nWhere={mount}\nType=nfs4\nTimeoutSec=600\n")
     root.link(f"/etc/systemd/system/remote-fs.target.wants/{unit}", f"../{unit}")
@@ -75,15 +75,11 @@ def problems(kind):
     return [it["message"] for it in status()["problems"] if it["kind"] == kind]
 
 
-def eventually(what, condition):
-    return wait_for(what, condition, TIMEOUT_SECONDS, pause=2)
-
-
 def noticed(guest, kind, words, alert):
     """Waits until `status` has this problem for the guest, and returns its message."""
     started = time.monotonic()
-    message = eventually(kind, lambda: next((it for it in problems(kind) if f"server {NAMES[guest.number]}" in it and words in it), None))
-    step(f"{kind} after {time.monotonic() - started:.0f} s: {message}")
+    message = wait_for_guest(kind, lambda: next((it for it in problems(kind) if f"server {NAMES[guest.number]}" in it and words in it), None))
+    progress(f"{kind} after {time.monotonic() - started:.0f} s: {message}")
     alerts.assert_fires(alert, urllib.request.urlopen(f"http://{guest.address}:9226/metrics").read().decode())
     return message
 
@@ -93,7 +89,7 @@ def hsm_process(guest):
 
 
 def wait_until_all_serve():
-    eventually("all serve", lambda: [it.get("condition") for it in status()["hsms"]] == ["serving"] * 3)
+    wait_for_guest("all serve", lambda: [it.get("condition") for it in status()["hsms"]] == ["serving"] * 3)
 
 
 def make_key(label):
@@ -101,7 +97,7 @@ def make_key(label):
 
 
 def wait_for_backup():
-    eventually("a backup has all changes", lambda: not problems("backup-failing") and (status()["backups"] or {}).get("has-all-changes"))
+    wait_for_guest("a backup has all changes", lambda: not problems("backup-failing") and (status()["backups"] or {}).get("has-all-changes"))
 
 
 def drill():
@@ -122,7 +118,7 @@ def set_up():
     wait_for_backup()
     laptop("strongroom doctor --dir prod || true")
     assert not problems("backup-failing") and not problems("audit-archive-failing")
-    step("three users with different ids share the export, after the printed cure")
+    progress("three users with different ids share the export, after the printed cure")
 
 
 def hang_storage():
@@ -137,10 +133,10 @@ def hang_storage():
         wait_until_all_serve()
         assert hsm_process(guest) != before
     make_key("after-the-restarts")
-    step("servers restart and make keys while NFS hangs")
+    progress("servers restart and make keys while NFS hangs")
     file_server.qemu.send_signal(signal.SIGCONT)
     drill()
-    step("backups go on")
+    progress("backups go on")
 
 
 def break_seal(guest, fault, words):
@@ -151,7 +147,7 @@ def break_seal(guest, fault, words):
     assert "seal" in laptop("! strongroom upgrade --dir prod 2>&1")
     assert "as the server's user" in guest.run("! strongroom server reseal --now --seal tpm:pcrs=7")
     guest.run(re.search(r"`(sudo [^`]+)`", message)[1])
-    eventually("the seal opens", lambda: not problems("seal-failing"))
+    wait_for_guest("the seal opens", lambda: not problems("seal-failing"))
     assert hsm_process(guest) == before
 
 
@@ -160,13 +156,13 @@ def break_seals():
     servers[0].reboot()
     wait_until_all_serve()
     drill()
-    step("a cleared TPM: sealed anew while it ran, and back after a reboot")
+    progress("a cleared TPM: sealed anew while it ran, and back after a reboot")
     servers[1].run(printed("seal-kinds", "pcrs=7").replace("+11", ""))  # The guest has no unified image.
     break_seal(servers[1], f"tpm2_pcrextend 7:sha256={'1' * 64}", messages.PCR_CHANGED)
     servers[1].run("systemctl restart strongroom-server")
     wait_until_all_serve()
     drill()
-    step("a changed PCR: sealed anew while it ran, and back after a restart")
+    progress("a changed PCR: sealed anew while it ran, and back after a restart")
 
 
 def lose_name():
@@ -174,7 +170,7 @@ def lose_name():
     guest.run(f"cp /etc/hosts hosts; grep -v {NAMES[0]} hosts > /etc/hosts; systemctl restart strongroom-server")
     noticed(guest, "name-unresolved", NAMES[0], "ServerTaskFailing")
     guest.run("cp hosts /etc/hosts")
-    eventually("it resolves", lambda: not problems("name-unresolved"))
+    wait_for_guest("it resolves", lambda: not problems("name-unresolved"))
     guest.run("systemctl restart strongroom-server")
     wait_until_all_serve()
     drill()
@@ -185,7 +181,7 @@ def reinstall():
     assert "/var/lib/strongroom-server is kept" in guest.run("dpkg --purge strongroom")
     guest.run(re.search(r"run: (.*)", guest.run(f"dpkg --install {PACKAGE.name}"))[1])
     wait_until_all_serve()
-    step("a purged and reinstalled server is back after the printed command")
+    progress("a purged and reinstalled server is back after the printed command")
 
 
 def restore():
@@ -199,7 +195,7 @@ def restore():
     laptop(f"tar -xf backups.tar; strongroom restore hsm {NAMES[2]} --dir new --kit prod/recovery-kit {OWNER} --yes; rm -r prod; mv new prod")
     keys = json.loads(laptop(f"{USER} strongroom cloudhsm-cli key list"))["data"]["matched_keys"]
     assert {it["attributes"]["label"] for it in keys} == {"first", "during-the-hang", "after-the-restarts", "last"}
-    step("the export restores every key")
+    progress("the export restores every key")
 
 
 kernel, system = debian.Kernel("bookworm"), debian.system("bookworm", "udev", "tpm2-tools", "nfs-kernel-server")
@@ -216,4 +212,4 @@ break_seals()
 lose_name()
 reinstall()
 restore()
-print("shared_storage: done")
+finish("shared_storage")

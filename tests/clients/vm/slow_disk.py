@@ -5,8 +5,9 @@ import re
 
 import debian
 import first_use
-from guest import INSTRUCTION_CLOCK, USER, Guest, step, systemd_root
-from runner import isolate
+from containers.runner import isolate
+from guest import INSTRUCTION_CLOCK, USER, Guest, progress, systemd_root
+from harness import finish
 
 FLUSH_MS = 300
 SYNCS = 10
@@ -24,8 +25,8 @@ guest.run(f"""dmsetup create slow --noudevsync --table "0 $(blockdev --getsz /de
               dmsetup mknodes; mount /dev/mapper/slow /home/{USER}; chown {USER}: /home/{USER}""")
 seconds = float(re.search(r"([\d.]+) s,", guest.run_as_user(f"dd if=/dev/zero of=probe bs=4k count={SYNCS} oflag=sync"))[1])
 assert seconds * 1000 >= SYNCS * FLUSH_MS, "the disk is not slow"
-step(f"a synchronous write takes {seconds * 1000 / SYNCS:.0f} ms")
+progress(f"a synchronous write takes {seconds * 1000 / SYNCS:.0f} ms")
 first_use.assert_is_unprivileged(guest)
 print(first_use.up_signs(guest))
 first_use.init_signs(guest)
-print("slow_disk: done")
+finish("slow_disk")

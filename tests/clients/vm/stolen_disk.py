@@ -13,19 +13,16 @@ import sys
 from pathlib import Path
 
 import debian
-from debian import output_of
-from guest import ADDRESS, TIMEOUT_SECONDS, step, systemd_root
 import messages
+from containers.runner import isolate, set_names
+from guest import ADDRESS, progress, systemd_root, wait_for_guest
+from harness import finish, run
 from kmip.core.enums import CryptographicAlgorithm
 from kmip.pie.client import ProxyKmipClient
 from kmip.pie.objects import SymmetricKey
 from owner import assert_is_shown, laptop, printed, printed_block
-from runner import REPOSITORY, isolate, set_names, wait_for
+from servers import sealed_files
 from tpm_guest import GuestWithTpm
-
-sys.path.append(str(REPOSITORY / "tests/clients/servers"))
-
-import sealed_files  # noqa: E402
 
 IS_UEFI = sys.argv[1] == "uefi"
 GUEST = "hsm1.example"
@@ -43,12 +40,12 @@ def boot(kernel, system):
     if not IS_UEFI:
         # As on a machine without the distribution's TPM packages.
         (root.path / "usr/lib/udev/rules.d/60-tpm-udev.rules").unlink()
-        output_of("/usr/sbin/chroot", root.path, "/usr/sbin/userdel", "tss")
+        run("/usr/sbin/chroot", root.path, "/usr/sbin/userdel", "tss")
     return GuestWithTpm(kernel, root, firmware=["-bios", "/usr/share/ovmf/OVMF.fd"] if IS_UEFI else [])
 
 
 def wait_for_status(words):
-    wait_for(words, lambda: words in laptop("strongroom status --json --dir prod || true"), TIMEOUT_SECONDS, pause=2)
+    wait_for_guest(words, lambda: words in laptop("strongroom status --json --dir prod || true"))
 
 
 def kmip():
@@ -62,7 +59,7 @@ def assert_serves(protection):
     assert json.loads(laptop("strongroom status --json --dir prod || true"))["hsms"][0]["disk-protection"] == protection
 
 
-def refused(words, script):
+def guest_refuses(words, script):
     status, output = guest.attempt(script)
     assert status != 0 and words in output, output
 
@@ -79,7 +76,7 @@ def set_up():
     assert (guest.attempt("test -d /sys/firmware/efi")[0] == 0) == IS_UEFI
     guest.run(printed("production", "apt install"))
     output = guest.run(printed("production", "server setup"))
-    step(output)
+    progress(output)
     assert_is_shown("production", "server setup", output)
     fingerprint = re.search(r"Fingerprint: (\w+)", output)[1]
     laptop(f"""strongroom init {GUEST} --dir prod --token-file token --fingerprint {fingerprint} --kms --kmip {KIT} \\
@@ -92,16 +89,16 @@ def set_up():
 def repeat_and_mistype_setup():
     before = service_state()
     assert "with seal tpm" in guest.run(printed("production", "server setup"))
-    refused("with sudo", "su user -c 'strongroom server setup'")
-    refused("--weaken", "strongroom server setup --seal file")
-    refused("cannot write to /usr", "strongroom server setup --backup-to /usr")
-    refused("below /tmp", "strongroom server setup --backup-to /tmp/backups")
-    refused("LoadCredential", "strongroom server reseal --seal passphrase --weaken")
-    refused("is running", "flock /run/strongroom-server-setup strongroom server setup")
+    guest_refuses("with sudo", "su user -c 'strongroom server setup'")
+    guest_refuses("--weaken", "strongroom server setup --seal file")
+    guest_refuses("cannot write to /usr", "strongroom server setup --backup-to /usr")
+    guest_refuses("below /tmp", "strongroom server setup --backup-to /tmp/backups")
+    guest_refuses("LoadCredential", "strongroom server reseal --seal passphrase --weaken")
+    guest_refuses("is running", "flock /run/strongroom-server-setup strongroom server setup")
     assert service_state() == before
     guest.run("umask 077; cd /srv; strongroom server setup --backup-to 'our backups/100%'")
     assert "/srv/our backups/100%/" in laptop("strongroom backup create --dir prod")
-    step("a repeated or mistaken setup changes nothing")
+    progress("a repeated or mistaken setup changes nothing")
 
 
 def survive_reboots():
@@ -116,7 +113,7 @@ def survive_reboots():
     guest.run(f"""tpm2_getcap properties-variable | grep 'inLockout: *1'; tpm2_dictionarylockout --clear-lockout
                   tpm2_pcrextend 7:sha256={'1' * 64}; systemctl restart strongroom-server""")
     assert_serves("tpm")
-    step(f"a reboot, {POWER_CUTS} power cuts, the lock-out and a changed PCR need no person")
+    progress(f"a reboot, {POWER_CUTS} power cuts, the lock-out and a changed PCR need no person")
 
 
 def known_secrets():
@@ -152,14 +149,14 @@ def steal_disk():
     guest.tpm_state = "another-tpm"
     guest.power_on()
     wait_for_status(messages.OTHER_TPM)
-    refused("not the TPM", "strongroom server reseal --seal file --weaken")
-    refused("integrity check failed", "cd /run; " + sealed_files.unseal_script(before))
+    guest_refuses("not the TPM", "strongroom server reseal --seal file --weaken")
+    guest_refuses("integrity check failed", "cd /run; " + sealed_files.unseal_script(before))
     assert sealed() == before and ":2223" not in guest.run("busybox netstat -ltn")
     guest.cut_power()
     guest.tpm_state = "tpm"
     guest.power_on()
     assert_serves("tpm")
-    step(f"the disk has none of {len(wanted)} secrets, and opens only with its own TPM")
+    progress(f"the disk has none of {len(wanted)} secrets, and opens only with its own TPM")
 
 
 def change_seals():
@@ -168,7 +165,7 @@ def change_seals():
     assert sealed()[:200] != before[:200]
     guest.run(printed("seal-kinds", "pcrs=7").replace("+11", ""))  # The guest has no unified image.
     guest.run(f"tpm2_pcrextend 7:sha256={'1' * 64}")
-    refused(messages.PCR_CHANGED, "strongroom server setup")
+    guest_refuses(messages.PCR_CHANGED, "strongroom server setup")
     assert_serves("tpm")
     guest.reboot()
     assert_serves("tpm")
@@ -180,7 +177,7 @@ def change_seals():
     assert "older copy of its disk" in guest.run(printed("seal", "on each server"))
     guest.run(f"{recipe}\nstrongroom server reseal --seal passphrase --weaken")
     assert_serves("passphrase")
-    step("rotated, bound to a PCR, weakened and strengthened; a credential counts as what protects it")
+    progress("rotated, bound to a PCR, weakened and strengthened; a credential counts as what protects it")
 
 
 kernel, system = debian.Kernel("bookworm"), debian.system("bookworm", "udev", "tpm2-tools")
@@ -195,4 +192,4 @@ repeat_and_mistype_setup()
 survive_reboots()
 steal_disk()
 change_seals()
-print("stolen_disk: done")
+finish("stolen_disk")

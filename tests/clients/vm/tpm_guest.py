@@ -3,7 +3,7 @@
 import subprocess
 
 from guest import Guest
-from runner import wait_for
+from harness import wait_for
 
 
 class GuestWithTpm(Guest):
