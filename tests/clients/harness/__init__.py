@@ -6,10 +6,11 @@
 
 import os
 
-from .cases import case, finish
-from .commands import attempt, execute, refused, run, shell, strongroom
+from .cases import case, finish, for_each, raises, run_cases
+from .commands import attempt, execute, failure, refused, run, shell, strongroom
 from .waiting import poll, wait_for
 
-__all__ = ["IS_FULL", "attempt", "case", "execute", "finish", "poll", "refused", "run", "shell", "strongroom", "wait_for"]
+__all__ = ["IS_FULL", "attempt", "case", "execute", "failure", "finish", "for_each", "poll", "raises", "refused", "run", "run_cases",
+           "shell", "strongroom", "wait_for"]
 
 IS_FULL = os.environ.get("STRONGROOM_FULL") == "1"

@@ -14,11 +14,37 @@ failed = []
 def case(name):
     try:
         yield
-    except Exception:
+    except Exception as error:
         failed.append(name)
-        print(f"case {name}: FAILED\n{traceback.format_exc()}", file=sys.stderr, flush=True)
+        *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+        variables = {} if frame.f_locals is frame.f_globals else frame.f_locals
+        values = "".join(f"    {it} = {value!r:.300}\n" for it, value in variables.items())
+        print(f"case {name}: FAILED\n{traceback.format_exc()}{values}", file=sys.stderr, flush=True)
     else:
         print(f"case {name}: ok", flush=True)
+
+
+def run_cases(module):
+    """Runs each function `test_NAME` of a module as a case, in order."""
+    for name, function in list(vars(module).items()):
+        if name.startswith("test_"):
+            for row in getattr(function, "rows", [()]):
+                with case(name.removeprefix("test_") + (f" {row!r:.60}" if row else "")):
+                    function(*row)
+
+
+def for_each(values):
+    """`run_cases` makes a case of each value. A tuple gives the function several arguments."""
+    def decorate(function):
+        function.rows = [it if isinstance(it, tuple) else (it,) for it in values]
+        return function
+    return decorate
+
+
+def raises(kind, pattern=""):
+    """A `with` block must raise this exception, with the pattern in its message. The result has it as `exception`."""
+    from unittest import TestCase  # Most scenarios don't need it, and it is slow to import.
+    return TestCase().assertRaisesRegex(kind, pattern or "^")
 
 
 def finish(scenario):

@@ -42,3 +42,10 @@ def refused(words, *arguments, **options):
     ran = attempt(*arguments, **options)
     assert ran.returncode != 0 and words in ran.stdout + ran.stderr, (words, arguments, ran.stdout, ran.stderr)
     return ran.stdout
+
+
+def failure(*arguments, **options):
+    """The standard error of a `strongroom` command that fails, with any exit code."""
+    ran = attempt(*arguments, **options)
+    assert ran.returncode != 0, (arguments, ran.stdout, ran.stderr)
+    return ran.stderr
