@@ -1,5 +1,6 @@
 """What the tests of the KMS gateway share. They run where `strongroom env` was evaluated, in a folder of their own."""
 
+import atexit
 import base64
 import contextlib
 import hashlib
@@ -9,13 +10,15 @@ import json
 import os
 import signal
 import subprocess
+import sys
 import uuid
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from unittest import mock
 from urllib.parse import urlsplit
 
 import boto3
-import pytest
+import botocore.auth
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
@@ -23,7 +26,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
-from polling import poll
+from harness import attempt, raises, run, strongroom, wait_for
 
 HERE = Path(__file__).resolve().parent
 VECTORS = json.loads((HERE.parents[2] / "docs/spec/vectors/kms.json").read_text())
@@ -37,6 +40,8 @@ COMMON_ERRORS = {"AccessDeniedException", "ValidationException", "UnrecognizedCl
                  "ExpiredTokenException", "ThrottlingException", "RequestEntityTooLargeException", "UnsupportedOperationException"}
 SUCCEEDED = set()
 PORTS = itertools.count(8600)
+UNTIL_EXIT = contextlib.ExitStack()
+atexit.register(UNTIL_EXIT.close)
 
 
 def fits(shape, value):
@@ -77,15 +82,8 @@ def client(endpoint=ENDPOINT, key=None, **options):
 kms = client()
 
 
-def run(*words, env={}, ok=True, stdin=None):
-    done = subprocess.run([str(word) for word in words], env={**os.environ, **env}, input=stdin, capture_output=True,
-                          text=True, timeout=600)
-    assert (done.returncode == 0) == ok, (words, done.stdout, done.stderr)
-    return done.stdout if ok else done.stderr
-
-
 def owner(*words, **options):
-    return json.loads(run("strongroom", "kms", *words, **options) or "null")
+    return json.loads(strongroom("kms", *words, **options) or "null")
 
 
 def cli(*words):
@@ -103,10 +101,10 @@ def access_key(user, rights, **options):
 
 def refused(error, operation, **members):
     """Returns the error's message."""
-    with pytest.raises(ClientError) as caught:
+    with raises(ClientError) as caught:
         operation(**members)
-    assert caught.value.response["Error"]["Code"] == error + "Exception", caught.value
-    return caught.value.response["Error"]["Message"]
+    assert caught.exception.response["Error"]["Code"] == error + "Exception", caught.exception
+    return caught.exception.response["Error"]["Message"]
 
 
 def new_key(spec="SYMMETRIC_DEFAULT", usage="ENCRYPT_DECRYPT", **members):
@@ -150,12 +148,6 @@ def bring(key, material, algorithm="RSAES_OAEP_SHA_256", by=kms, **members):
     return by.import_key_material(**wrapped(key, material, algorithm, by), ExpirationModel="KEY_MATERIAL_DOES_NOT_EXPIRE", **members)
 
 
-def until(is_so):
-    result = poll(is_so, 120)
-    assert result
-    return result
-
-
 def send(url, body=b"", headers={}, key=None, service="kms", method="POST"):
     """One raw request, signed if there is a key. Returns status and body."""
     request = AWSRequest(method, url, data=body, headers=headers)
@@ -172,37 +164,30 @@ def free_address():
 
 
 @contextlib.contextmanager
-def running(*words, env={}):
-    log = Path(f"{uuid.uuid4()}.log")
+def gateway(*options, env={}):
+    """One more gateway; its KMS API is at `url`."""
+    address, log = free_address(), Path(f"{uuid.uuid4()}.log")
     with log.open("w") as out:
-        process = subprocess.Popen([str(word) for word in words], env={**os.environ, **env}, stdout=out, stderr=out)
-    process.log = log
+        command = [os.environ["STRONGROOM"], "kms", "--listen", address, *map(str, options)]
+        process = subprocess.Popen(command, env={**os.environ, **env}, stdout=out, stderr=out)
+    process.url, process.log = f"http://{address}", log
     try:
+        wait_for("the gateway serves", lambda: process.poll() is not None or "serving on" in log.read_text())
+        assert process.poll() is None
         yield process
     finally:
         process.kill()
         process.wait()
-        print(log.read_text()[-2000:])
-
-
-@contextlib.contextmanager
-def gateway(*options, env={}):
-    """One more gateway; its KMS API is at `url`."""
-    address = free_address()
-    with running("strongroom", "kms", "--listen", address, *options, env=env) as process:
-        until(lambda: process.poll() is not None or "serving on" in process.log.read_text())
-        assert process.poll() is None
-        process.url = f"http://{address}"
-        yield process
+        print(log.read_text()[-2000:], file=sys.stderr)
 
 
 def hsms():
-    return json.loads(subprocess.run(["strongroom", "status", "--json"], capture_output=True).stdout)["hsms"]
+    return json.loads(attempt("status", "--json").stdout)["hsms"]
 
 
 def problems(kind):
     """The messages of this kind in `status`, as one text."""
-    found = json.loads(subprocess.run(["strongroom", "status", "--json"], capture_output=True).stdout)["problems"]
+    found = json.loads(attempt("status", "--json").stdout)["problems"]
     return "\n".join(it["message"] for it in found if it["kind"] == kind)
 
 
@@ -213,8 +198,15 @@ def clock_library():
     return os.path.abspath("clock.so")
 
 
-def shift_boto3(monkeypatch, days):
-    monkeypatch.setattr("botocore.auth.get_current_datetime", lambda: datetime.now(UTC) + timedelta(days=days))
+@contextlib.contextmanager
+def own_environment():
+    """Undoes `shift_boto3` and changes to the environment afterwards. It also works as a decorator."""
+    with mock.patch.dict(os.environ), mock.patch("botocore.auth.get_current_datetime", botocore.auth.get_current_datetime):
+        yield
+
+
+def shift_boto3(days):
+    botocore.auth.get_current_datetime = lambda: datetime.now(UTC) + timedelta(days=days)
 
 
 def restored_clone(backup):
@@ -223,16 +215,16 @@ def restored_clone(backup):
     subnet = json.loads((REGION_DIR / "control/region.json").read_text())["accounts"][0]["vpcs"][0]["subnets"][1]
     clone = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=[subnet["id"]], SourceBackupId=backup)["Cluster"]["ClusterId"]
     cluster = lambda: api.describe_clusters(Filters={"clusterIds": [clone]})["Clusters"][0]
-    until(lambda: cluster()["State"] == "ACTIVE")
+    wait_for("the clone is active", lambda: cluster()["State"] == "ACTIVE")
     api.create_hsm(ClusterId=clone, AvailabilityZone=subnet["zone"])
-    hsm, = until(lambda: [it for it in cluster()["Hsms"] if it["State"] == "ACTIVE"])
+    hsm, = wait_for("the clone has an HSM", lambda: [it for it in cluster()["Hsms"] if it["State"] == "ACTIVE"])
     env = {"STRONGROOM_CONFIG": os.path.abspath("clone.json")}
     run("configure-cli", "-a", hsm["EniIp"], "--hsm-ca-cert", os.environ["HSM_CA_FILE"], env=env)
     return env
 
 
 def kill_leader():
-    leader, = until(lambda: [hsm for hsm in hsms() if hsm["role"] == "leader"][:1])
+    leader, = wait_for("there is a leader", lambda: [hsm for hsm in hsms() if hsm["role"] == "leader"][:1])
     os.kill(leader["process-id"], signal.SIGKILL)
 
 

@@ -3,31 +3,27 @@
 import struct
 import time
 
+from harness import attempt, execute, strongroom, wait_for
 from support import *
 
 DAY = 86400
 
 
-@pytest.fixture
-def set_clock(monkeypatch):
-    """Restarts the region with a clock that the test sets, for all programs and for boto3."""
-    run("strongroom", "down")
-    Path("offset").write_bytes(bytes(8))
-    monkeypatch.setenv("LD_PRELOAD", clock_library())
-    monkeypatch.setenv("CLOCK_FILE", os.path.abspath("offset"))
-    run("strongroom", "up")
-
-    def set_offset(days):
-        with open("offset", "r+b") as file:
-            file.write(struct.pack("q", days * DAY))
-        shift_boto3(monkeypatch, days)
-        until(lambda: subprocess.run(["cloudhsm-cli", "key", "list"], capture_output=True).returncode == 0)
-
-    yield set_offset
-    set_offset(0)
+def set_clock(days):
+    with open("offset", "r+b") as file:
+        file.write(struct.pack("q", days * DAY))
+    shift_boto3(days)
+    wait_for("a login works", lambda: execute("cloudhsm-cli", "key", "list").returncode == 0)
 
 
-def test_a_jump_destroys_nothing_and_status_says_what_is_held(set_clock):
+# The region restarts with a clock that the cases set, for all programs and for boto3.
+strongroom("down")
+Path("offset").write_bytes(bytes(8))
+os.environ.update(LD_PRELOAD=clock_library(), CLOCK_FILE=os.path.abspath("offset"))
+strongroom("up")
+
+
+def test_a_jump_destroys_nothing_and_status_says_what_is_held():
     ending, expiring = new_key(), new_key(Origin="EXTERNAL")
     kms.import_key_material(**wrapped(expiring, os.urandom(32)), ValidTo=time.time() + DAY)
     blobs = [encrypted(ending), encrypted(expiring)]
@@ -35,35 +31,35 @@ def test_a_jump_destroys_nothing_and_status_says_what_is_held(set_clock):
     labels = hsm_labels()
 
     set_clock(40)
-    until(lambda: all(key[-36:] in problems("destruction-held") for key in [ending, expiring]))
+    wait_for("both destructions are held", lambda: all(key[-36:] in problems("destruction-held") for key in [ending, expiring]))
     assert "confirm-clock" in problems("destruction-held")
-    assert "is held" in subprocess.run(["strongroom", "doctor"], capture_output=True, text=True).stdout
+    assert "is held" in attempt("doctor").stdout
     # Neither does a new leader destroy them, nor one that starts with the wrong clock.
     kill_leader()
-    run("strongroom", "up")
+    strongroom("up")
     assert hsm_labels() == labels
     refused("KMSInvalidState", decrypted, blob=blobs[1])
 
     set_clock(0)
-    until(lambda: not problems("destruction-held"))
-    until(lambda: send(ENDPOINT + "/ping", method="GET")[0] == 200)
+    wait_for("no destruction is held", lambda: not problems("destruction-held"))
+    wait_for("the gateway is ready", lambda: send(ENDPOINT + "/ping", method="GET")[0] == 200)
     kms.cancel_key_deletion(KeyId=ending)
     kms.enable_key(KeyId=ending)
     assert [decrypted(blob) for blob in blobs] == [b"secret"] * 2
 
 
-def test_a_restore_starts_a_new_waiting_period(set_clock):
+def test_a_restore_starts_a_new_waiting_period():
     key = new_key()
     blob = encrypted(key)
     kms.schedule_key_deletion(KeyId=key, PendingWindowInDays=7)
-    backup = run("strongroom", "backup", "create").strip()
+    backup = strongroom("backup", "create").strip()
     kms.cancel_key_deletion(KeyId=key)
 
     set_clock(8)
-    assert "waits 30 days again" in run("strongroom", "backup", "drill", backup)
+    assert "waits 30 days again" in strongroom("backup", "drill", backup)
     env = restored_clone(backup)
     # Even a confirmed clock does not carry the old order out.
-    run("strongroom", "confirm-clock")
+    strongroom("confirm-clock")
     with gateway(env=env) as process:
         clone = client(process.url)
         found = clone.describe_key(KeyId=key)["KeyMetadata"]
@@ -72,3 +68,4 @@ def test_a_restore_starts_a_new_waiting_period(set_clock):
         clone.cancel_key_deletion(KeyId=key)
         clone.enable_key(KeyId=key)
         assert decrypted(blob, by=clone) == b"secret"
+    set_clock(0)

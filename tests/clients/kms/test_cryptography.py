@@ -3,18 +3,16 @@
 import hmac
 
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from harness import for_each, run
 from support import *
 
 DER = serialization.Encoding.DER
 spki = lambda key: key.public_bytes(DER, serialization.PublicFormat.SubjectPublicKeyInfo)
 pkcs8 = lambda key: key.private_bytes(DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
 
-
-@pytest.fixture(scope="module", autouse=True)
-def example():
-    """Only `up` makes it."""
-    if not kms.list_aliases()["Aliases"]:
-        kms.create_alias(AliasName=EXAMPLE, TargetKeyId=new_key())
+# Only `up` makes it.
+if not kms.list_aliases()["Aliases"]:
+    kms.create_alias(AliasName=EXAMPLE, TargetKeyId=new_key())
 
 
 def test_a_ciphertext_opens_with_any_name_of_its_key_or_none_and_with_no_other_key():
@@ -96,7 +94,7 @@ def test_rsa_ciphertexts_that_openssl_makes_offline_open():
     for bits, most in [(1, 214), (256, 190)]:
         algorithm = {"EncryptionAlgorithm": f"RSAES_OAEP_SHA_{bits}"}
         run("openssl", "pkeyutl", "-encrypt", "-pubin", "-keyform", "DER", "-inkey", "public.der", "-out", "blob",
-            "-pkeyopt", "rsa_padding_mode:oaep", "-pkeyopt", f"rsa_oaep_md:sha{bits}", stdin="offline")
+            "-pkeyopt", "rsa_padding_mode:oaep", "-pkeyopt", f"rsa_oaep_md:sha{bits}", input="offline")
         assert decrypted(Path("blob").read_bytes(), KeyId=key, **algorithm) == b"offline"
         blob = encrypted(key, bytes(most), **algorithm)
         assert len(blob) == 256 and decrypted(blob, KeyId=key, **algorithm) == bytes(most)
@@ -111,7 +109,7 @@ def test_rsa_ciphertexts_that_openssl_makes_offline_open():
     assert spki(public_key(new_key("RSA_2048"))) != Path("public.der").read_bytes()
 
 
-@pytest.mark.parametrize("spec", ["RSA_3072", "ECC_NIST_P256", "ECC_NIST_P384", "ECC_NIST_P521", "ECC_SECG_P256K1"])
+@for_each(["RSA_3072", "ECC_NIST_P256", "ECC_NIST_P384", "ECC_NIST_P521", "ECC_SECG_P256K1"])
 def test_signatures_of_messages_and_of_digests_verify_elsewhere(spec):
     key = new_key(spec, "SIGN_VERIFY")
     algorithms = described(key)["SigningAlgorithms"]
@@ -165,7 +163,7 @@ def test_ed25519ph_gives_the_signature_of_rfc_8032_for_a_message_and_for_its_has
     refused("Validation", kms.sign, Message=b"abc", MessageType="PRE_HASH", **members)
 
 
-@pytest.mark.parametrize(("spec", "length"), [("ML_KEM_512", 768), ("ML_KEM_768", 1088), ("ML_KEM_1024", 1568)])
+@for_each([("ML_KEM_512", 768), ("ML_KEM_768", 1088), ("ML_KEM_1024", 1568)])
 def test_ml_kem_secrets_are_the_peers(spec, length):
     key = new_key(spec, "ENCAPSULATE_DECAPSULATE")
     members = {"KeyId": key, "EncapsulationAlgorithm": "ML_KEM"}
@@ -192,7 +190,7 @@ def test_a_shared_secret_is_the_peers():
         refused("Validation", derive, public=bad)
 
 
-@pytest.mark.parametrize("bits", [224, 256, 384, 512])
+@for_each([224, 256, 384, 512])
 def test_macs_are_hmacs(bits):
     key, material = new_key(f"HMAC_{bits}", "GENERATE_VERIFY_MAC", Origin="EXTERNAL"), os.urandom(bits // 8)
     bring(key, material, "RSAES_OAEP_SHA_1")

@@ -6,6 +6,7 @@ import re
 import shlex
 
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, rsa
+from harness import failure, raises, run, strongroom
 from support import *
 
 ACCOUNT = "000000000000"
@@ -15,21 +16,18 @@ TEST = {"AccessKeyId": "test", "SecretAccessKey": "test"}
 east, west = (client(key=TEST, region_name=region) for region in ["us-east-1", "eu-west-1"])
 
 
-def session(key):
-    return boto3.Session(key["AccessKeyId"], key["SecretAccessKey"], key.get("SessionToken"), region_name="us-east-1")
+def client_as(key, service, **options):
+    return boto3.client(service, "us-east-1", aws_access_key_id=key["AccessKeyId"], aws_secret_access_key=key["SecretAccessKey"],
+                        aws_session_token=key.get("SessionToken"), **options)
 
 
 def key_id(number):
     return f"00000000-0000-4000-8000-{number:012}"
 
 
-def up(*options, **keywords):
-    return run("strongroom", "up", *options, **keywords)
-
-
-def seeded(text, **keywords):
+def seed_options(text):
     Path("seed.yaml").write_text(text)
-    return up("--kms-seed", "seed.yaml", **keywords)
+    return "up", "--kms-seed", "seed.yaml"
 
 
 def private_bytes(key, encoding="PEM", form="PKCS8"):
@@ -45,14 +43,14 @@ def material_tag(material):
 
 
 def test_the_lines_that_up_prints_are_all_that_a_client_needs():
-    lines = re.findall(r"^  export (.*)", up("--kms-emulator"), re.M)
+    lines = re.findall(r"^  export (.*)", strongroom("up", "--kms-emulator"), re.M)
     env = dict(word.split("=") for line in lines for word in shlex.split(line))
     assert (env["AWS_ACCESS_KEY_ID"], env["AWS_REGION"]) == ("test", "us-east-1")
     # Checked first, because boto3 would otherwise call AWS.
     assert env["AWS_ENDPOINT_URL_KMS"] == env["AWS_ENDPOINT_URL_STS"] == os.environ["AWS_ENDPOINT_URL_STS"] == ENDPOINT
     program = """import boto3
 print(boto3.client("sts").get_caller_identity()["Arn"], boto3.client("kms").create_key()["KeyMetadata"]["Arn"])"""
-    output = run("env", "-i", f"PATH={os.environ['PATH']}", *map("=".join, env.items()), "python", "-c", program)
+    output = run("python", "-c", program, env={"PATH": os.environ["PATH"], **env}, inherit_env=False)
     assert output.startswith(f"{USERS}emulator arn:aws:kms:us-east-1:{ACCOUNT}:key/")
     assert problems("kms-emulator")
 
@@ -60,15 +58,15 @@ print(boto3.client("sts").get_caller_identity()["Arn"], boto3.client("kms").crea
 def test_any_credentials_work_and_registered_keys_keep_their_user_and_rights():
     key = new_key()
     for stranger in [TEST, {"AccessKeyId": "x", "SecretAccessKey": "y", "SessionToken": "any token"}]:
-        assert decrypted(encrypted(key), by=session(stranger).client("kms")) == b"secret"
+        assert decrypted(encrypted(key), by=client_as(stranger, "kms")) == b"secret"
     assert send(ENDPOINT, b"{}", {"X-Amz-Target": "TrentService.ListKeys"})[0] == 200
     owner("access-key", "create", "--user", "reader", "--rights", "read-only", "--id", "reader")
-    reader = session({"AccessKeyId": "reader", "SecretAccessKey": "wrong", "SessionToken": "any token"})
-    temporary = session(reader.client("sts").get_session_token()["Credentials"])
+    reader = {"AccessKeyId": "reader", "SecretAccessKey": "wrong", "SessionToken": "any token"}
+    temporary = client_as(reader, "sts").get_session_token()["Credentials"]
     for caller in [reader, temporary]:
-        assert caller.client("sts").get_caller_identity()["Arn"] == USERS + "reader"
-        caller.client("kms").describe_key(KeyId=key)
-        assert USERS + "reader" in refused("AccessDenied", encrypted, key=key, by=caller.client("kms"))
+        assert client_as(caller, "sts").get_caller_identity()["Arn"] == USERS + "reader"
+        client_as(caller, "kms").describe_key(KeyId=key)
+        assert USERS + "reader" in refused("AccessDenied", encrypted, key=key, by=client_as(caller, "kms"))
 
 
 def test_keys_aliases_and_grants_belong_to_the_region_of_their_request():
@@ -98,21 +96,21 @@ def test_keys_aliases_and_grants_belong_to_the_region_of_their_request():
 def test_an_assumed_role_is_the_principal_that_policies_see():
     statement = {"Effect": "Allow", "Principal": {"AWS": ROLE}, "Action": "kms:*", "Resource": "*"}
     key = new_key(Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}), BypassPolicyLockoutSafetyCheck=True)
-    sts = session(TEST).client("sts", config=Config(parameter_validation=False))
+    sts = client_as(TEST, "sts", config=Config(parameter_validation=False))
     assumed = sts.assume_role(RoleArn=ROLE, RoleSessionName="me@host", DurationSeconds=900)
     assert assumed["Credentials"]["Expiration"].tzinfo
-    role = session(assumed["Credentials"])
-    identity = role.client("sts").get_caller_identity()
+    role = assumed["Credentials"]
+    identity = client_as(role, "sts").get_caller_identity()
     assert identity["Arn"] == assumed["AssumedRoleUser"]["Arn"] == f"arn:aws:sts::{ACCOUNT}:assumed-role/deploy/me@host"
     assert (identity["UserId"], identity["Account"]) == (assumed["AssumedRoleUser"]["AssumedRoleId"], ACCOUNT)
-    encrypted(key, by=role.client("kms"))
+    encrypted(key, by=client_as(role, "kms"))
     refused("AccessDenied", encrypted, key=key, by=east)
     # A token that was left in the environment does not change who another access key is.
-    refused("AccessDenied", encrypted, key=key, by=session({**assumed["Credentials"], **TEST}).client("kms"))
+    refused("AccessDenied", encrypted, key=key, by=client_as({**assumed["Credentials"], **TEST}, "kms"))
     for wrong in [{"RoleArn": "deploy"}, {"RoleSessionName": "<a b>"}, {"DurationSeconds": 1}]:
-        with pytest.raises(ClientError, match=r"\(ValidationError\)"):
+        with raises(ClientError, r"\(ValidationError\)"):
             sts.assume_role(**{"RoleArn": ROLE, "RoleSessionName": "me", **wrong})
-    with pytest.raises(ClientError, match=r"\(InvalidAction\).*GetSessionToken"):
+    with raises(ClientError, r"\(InvalidAction\).*GetSessionToken"):
         sts.get_federation_token(Name="me")
 
 
@@ -172,7 +170,7 @@ Aliases:
   - AliasName: alias/aws/ssm
     TargetKeyId: {key_id(11)}
 """
-    assert "new KMS keys: 6, new aliases: 2" in seeded(seed)
+    assert "new KMS keys: 6, new aliases: 2" in strongroom(*seed_options(seed))
     vector = VECTORS["kms"][0]
     assert decrypted(bytes.fromhex(vector["ciphertext"]), EncryptionContext=vector["context"]).hex() == VECTORS["plaintext"]
     assert encrypted("alias/seeded")[17:21] == (2).to_bytes(4, "big")
@@ -192,13 +190,13 @@ Aliases:
     kms.disable_key(KeyId=key_id(13))
     labels = hsm_labels()
     Path("windows.yaml").write_bytes(seed.replace("\n", "\r\n").encode("utf-16"))
-    assert "new KMS keys: 0, new aliases: 0" in up(env={"STRONGROOM_KMS_SEED": "windows.yaml"})
+    assert "new KMS keys: 0, new aliases: 0" in strongroom("up", env={"STRONGROOM_KMS_SEED": "windows.yaml"})
     assert hsm_labels() == labels and described(key_id(13))["KeyState"] == "Disabled"
 
 
 def test_ciphertexts_of_local_kms_open_with_its_seed():
     key = "7c1f0b52-64d3-4f0a-9a57-0e2b8c6d1a94"
-    seeded(f"Keys: [{{KeyId: {key}, BackingKeys: [{bytes(range(32)).hex()}, {bytes(range(32, 64)).hex()}]}}]")
+    strongroom(*seed_options(f"Keys: [{{KeyId: {key}, BackingKeys: [{bytes(range(32)).hex()}, {bytes(range(32, 64)).hex()}]}}]"))
     # From local-kms 3.11.7, with the first backing key, and with the second and a context.
     header = "S2Fybjphd3M6a21zOmV1LXdlc3QtMjoxMTExMjIyMjMzMzM6a2V5LzdjMWYwYjUyLTY0ZDMtNGYwYS05YTU3LTBlMmI4YzZkMWE5NA"
     first = base64.b64decode(header + "AAAADExsBvnhUH0QaI5S0xqDAd74lvAMo7ErHw7Dy6gpn8XP9e")
@@ -212,7 +210,7 @@ def test_ciphertexts_of_local_kms_open_with_its_seed():
 
 def test_a_seed_of_version_2_has_eddsa_and_ml_dsa_keys():
     keys = [(21, "ED25519_SHA_512", ed25519.Ed25519PrivateKey.generate()), (22, "ML_DSA_SHAKE_256", mldsa.MLDSA44PrivateKey.generate())]
-    seeded("Version: 2\nKeys:" + "".join(f"\n- KeyId: {key_id(number)}\n  Material:\n    PrivateKeyPem: {pem(key)}" for number, _, key in keys))
+    strongroom(*seed_options("Version: 2\nKeys:" + "".join(f"\n- KeyId: {key_id(number)}\n  Material:\n    PrivateKeyPem: {pem(key)}" for number, _, key in keys)))
     for number, algorithm, key in keys:
         signature = kms.sign(KeyId=key_id(number), Message=b"m", SigningAlgorithm=algorithm)["Signature"]
         key.public_key().verify(signature, b"m")
@@ -223,13 +221,13 @@ def test_a_faulty_seed_names_its_file_and_its_fault():
     for text, fault in [(f"Keys: [{{KeyId: {key_id(31)}, BackingKeys: [c0ffee]}}]", f"key {key_id(31)}: The key material is not of"),
                         (f"Aliases: [{{AliasName: alias/lost, TargetKeyId: {key_id(31)}}}]", "alias/lost: Key"),
                         ("Keys:\n\t- c0ffee", "line 2")]:
-        error = seeded(text, ok=False)
+        error = failure(*seed_options(text))
         assert "seed.yaml" in error and fault in error and "c0ffee" not in error
 
 
 def test_only_the_emulators_own_region_serves_its_account():
-    assert "only the region that `up --kms-emulator` made" in run("strongroom", "kms", "--listen", free_address(), ok=False)
-    assert "--no-kms" in up("--kms-emulator", "--no-kms", ok=False)
+    assert "only the region that `up --kms-emulator` made" in failure("kms", "--listen", free_address())
+    assert "--no-kms" in failure("up", "--kms-emulator", "--no-kms")
 
 
 def test_variables_make_an_emulator_that_is_ready_only_with_its_seed():
@@ -237,13 +235,13 @@ def test_variables_make_an_emulator_that_is_ready_only_with_its_seed():
     env = {"STRONGROOM_DIR": os.path.abspath("second"), "STRONGROOM_KMS_EMULATOR": "1", "STRONGROOM_KMS_SEED": "first.yaml",
            "STRONGROOM_REGION": "eu-west-2", "STRONGROOM_ACCOUNT": "111122223333"}
     try:
-        assert "alias/first" in up("--hsms", 1, "--address", HOST, "--port-offset", 200, env=env, ok=False)
-        run("strongroom", "status", "--ready", env=env, ok=False)
+        assert "alias/first" in failure("up", "--hsms", 1, "--address", HOST, "--port-offset", 200, env=env)
+        failure("status", "--ready", env=env)
         with open("first.yaml", "a") as file:
             file.write(f"\nKeys: [{{KeyId: {key_id(41)}, BackingKeys: [{'ab' * 32}]}}]")
-        up(env=env)
-        run("strongroom", "status", "--ready", env=env)
+        strongroom("up", env=env)
+        strongroom("status", "--ready", env=env)
         second = client(f"http://{HOST}:8751", TEST, region_name="eu-west-2")
         assert [key["KeyArn"] for key in second.list_keys()["Keys"]] == [f"arn:aws:kms:eu-west-2:111122223333:key/{key_id(41)}"]
     finally:
-        run("strongroom", "down", env=env)
+        strongroom("down", env=env)

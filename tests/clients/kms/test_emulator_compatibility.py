@@ -1,12 +1,11 @@
 """What LocalStack and local-kms take although AWS does not, their order in lists, and AWS's other partitions."""
 
 import json
-import subprocess
 from pathlib import Path
 
 import boto3
-import pytest
-from support import ENDPOINT, client, decrypted, described, encrypted, kms, new_alias, new_key, owner, refused, run, send
+from harness import attempt, for_each, strongroom
+from support import ENDPOINT, client, decrypted, described, encrypted, kms, new_alias, new_key, owner, refused, send
 
 ACCOUNT = "000000000000"
 ANYONE = {"Effect": "Allow", "Principal": "*", "Action": "kms:*", "Resource": "*"}
@@ -34,7 +33,7 @@ def test_lists_are_in_order_of_creation():
     assert listed(by, "list_grants", "Grants[].GrantId", KeyId=keys[0]) == grants
 
 
-@pytest.mark.parametrize("name", ["1234ABCD-12AB-34CD-56EF-1234567890AB", "test-key"])
+@for_each(["1234ABCD-12AB-34CD-56EF-1234567890AB", "test-key"])
 def test_free_form_key_id_works_everywhere(name):
     arn = new_key(Tags=[{"TagKey": "_custom_id_", "TagValue": name}])
     assert arn.endswith(f":key/{name}") and described(arn)["KeyId"] == name
@@ -58,7 +57,7 @@ def test_lax_requests_are_accepted():
     refused("Validation", kms.create_grant, KeyId=key, GranteePrincipal="anyone", Operations=["Fly"])
 
 
-@pytest.mark.parametrize("text", ["my policy", "{}", policy({"Principal": {"AWS": "123456789012"}})])
+@for_each(["my policy", "{}", policy({"Principal": {"AWS": "123456789012"}})])
 def test_unusable_policy_is_stored_and_the_next_one_applies(text):
     key = new_key(Policy=text)
     assert kms.get_key_policy(KeyId=key)["Policy"] == text
@@ -70,11 +69,11 @@ def test_unusable_policy_is_stored_and_the_next_one_applies(text):
 
 
 def policy_faults():
-    output = subprocess.run(["strongroom", "kms", "check-policies"], capture_output=True).stdout
+    output = attempt("kms", "check-policies").stdout
     return {it["KeyArn"]: " ".join(it["WouldBeRefused"]) for it in json.loads(output)}
 
 
-@pytest.mark.parametrize(("region", "text", "cause", "is_ignored"), [
+@for_each([
     ("us-east-1", "my policy", "not JSON", True),
     ("us-gov-east-1", policy({"Effect": "Deny"}), "locks its author out", True),
     ("eu-west-3", policy({}, {"Effect": "Deny", "Action": "kms:Mistyped"}), "matches no KMS action", False),
@@ -97,7 +96,7 @@ Keys:
 - &first {{Metadata: {{KeyId: seed-z, Enabled: true}}, BackingKeys: [{"ab" * 32}]}}
 - {{<<: *first, Metadata: {{KeyId: &id seed-a}}}}
 Aliases: [{{AliasName: alias/referred, AliasArn: any, TargetKeyId: *id}}]""")
-    run("strongroom", "up", "--kms-seed", "references.yaml")
+    strongroom("up", "--kms-seed", "references.yaml")
     assert listed(kms, "list_keys", "Keys[].KeyId")[-2:] == ["seed-z", "seed-a"]
     assert described("alias/referred")["KeyId"] == "seed-a"
 
@@ -124,7 +123,7 @@ def check_restricted_key(by, partition, arn, ciphertext):
     assert by.list_grants(KeyId=arn, GranteePrincipal=f"arn:{partition}:iam::{ACCOUNT}:user/emulator")["Grants"]
 
 
-@pytest.mark.parametrize(("region", "partition"), [("us-gov-west-1", "aws-us-gov"), ("cn-north-1", "aws-cn")])
+@for_each([("us-gov-west-1", "aws-us-gov"), ("cn-north-1", "aws-cn")])
 def test_arns_follow_the_partition_and_older_ones_still_work(region, partition):
     by = client(region_name=region, aws_access_key_id="any", aws_secret_access_key="any")
     for written in ["aws", partition]:

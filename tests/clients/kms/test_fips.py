@@ -1,8 +1,9 @@
 """The gateway on a cluster in FIPS mode."""
 
+from harness import for_each
 from support import *
 
-# pytest runs these here too.
+# These cases run here too.
 from test_cryptography import (  # noqa: F401
     test_a_shared_secret_is_the_peers,
     test_macs_are_hmacs,
@@ -13,7 +14,7 @@ from test_cryptography import (  # noqa: F401
 )
 
 
-@pytest.mark.parametrize("spec", ["RSA_2048", "ECC_NIST_P256", "ECC_SECG_P256K1", "ML_DSA_44"])
+@for_each(["RSA_2048", "ECC_NIST_P256", "ECC_SECG_P256K1", "ML_DSA_44"])
 def test_keys_sign(spec):
     key = new_key(spec, "SIGN_VERIFY")
     for algorithm in described(key)["SigningAlgorithms"]:

@@ -1,4 +1,4 @@
-"""Several gateways on three HSMs, clients other than boto3, kills, and what a gateway leaves behind."""
+"""Several gateways on three HSMs, clients other than boto3, and kills."""
 
 import re
 import socket
@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import aws_encryption_sdk
 from botocore.exceptions import BotoCoreError
+from harness import run, strongroom, wait_for
 from support import *
 
 
@@ -43,7 +44,7 @@ def test_audit_query_finds_uses_by_id_arn_and_alias():
         encrypted(key)
         kms.rotate_key_on_demand(KeyId=key)
     for name in [key, key[-36:], "alias/audited"]:
-        until(lambda name=name: len(run("strongroom", "audit", "query", "--key", name, "--command", "encrypt").splitlines()) == 2)
+        wait_for("both uses are in the audit log", lambda name=name: len(strongroom("audit", "query", "--key", name, "--command", "encrypt").splitlines()) == 2)
 
 
 def test_idle_connections_keep_a_gateway_neither_from_serving_nor_from_stopping():
@@ -117,7 +118,7 @@ def test_a_gateway_that_is_killed_at_work_leaves_whole_keys_and_no_stray_materia
         with ThreadPoolExecutor(6) as pool, gateway() as process:
             enough = len(made) + 2 * more
             workers = pool.map(work, [client(process.url)] * 6)
-            until(lambda: len(made) >= enough)
+            wait_for("more keys are made", lambda: len(made) >= enough)
         list(workers)
 
     def is_whole():
@@ -128,49 +129,14 @@ def test_a_gateway_that_is_killed_at_work_leaves_whole_keys_and_no_stray_materia
         return expected == [label for label in hsm_labels() if re.fullmatch("kms:[-0-9a-f]+", label)]
 
     # The last gateway's changes may still be on their way.
-    until(is_whole)
+    wait_for("keys and their material agree", is_whole)
     assert all(decrypted(encrypted(key)) == b"secret" for key in made)
 
 
-def test_events_and_the_audit_log_have_each_use_and_nothing_keeps_a_plaintext():
-    canary, key, metrics = os.urandom(300), new_key(), free_address()
-    with gateway("--events", "events", "--metrics", metrics) as process:
-        def memory():
-            with open(f"/proc/{process.pid}/mem", "rb", 0) as mem:
-                for start, end in re.findall(r"^(\w+)-(\w+) rw", Path(f"/proc/{process.pid}/maps").read_text(), re.M):
-                    with contextlib.suppress(OSError):
-                        mem.seek(int(start, 16))
-                        yield mem.read(int(end, 16) - int(start, 16))
-
-        # An open connection's buffer holds its last request.
-        by = client(process.url)
-        by.meta.events.register("before-send", lambda request, **_: request.headers.update(Connection="close"))
-        blob = encrypted(key, canary, by=by, EncryptionContext={"patient": "7"})
-        assert decrypted(blob, by=by, EncryptionContext={"patient": "7"}) == canary
-        refused("InvalidCiphertext", decrypted, blob=blob, by=by)
-        traces = [canary[99:132], b64(canary[99:132]).encode()]
-        assert any(key[-36:].encode() in part for part in memory())
-        until(lambda: not any(trace in part for part in memory() for trace in traces))
-        is_locked = not re.search(r"VmLck:\s+0 kB", Path(f"/proc/{process.pid}/status").read_text())
-        assert is_locked != ("memory is not locked" in process.log.read_text())
-        assert re.search(r"core file size +0 +0", Path(f"/proc/{process.pid}/limits").read_text())
-        assert '_count{front="kms",operation="Decrypt",result="ok"} 1' in send(f"http://{metrics}/metrics", method="GET")[1]
-
-    first, _, last = events("events")
-    assert (first["eventName"], first["userIdentity"]["arn"], first["resources"][0]["ARN"]) == ("Encrypt", IAM + "user/admin", key)
-    assert first["requestParameters"] == {"keyId": key, "encryptionContext": {"patient": "7"}}
-    assert last["errorCode"] == "InvalidCiphertextException"
-    assert not any(trace in file.read_bytes() for file in [process.log, *Path("events").iterdir()] for trace in traces)
-    assert not any(key[-36:].encode() in file.read_bytes() for file in (REGION_DIR / "control").glob("*.db"))
-    handle = cli("key", "list", "--filter", f"attr.label=kms:{key[-36:]}")["matched_keys"][0]["key-reference"]
-    uses = lambda hsm: run("strongroom", "audit", "query", "--hsm", hsm["hsm-id"], "--key", handle, "--command", "decrypt")
-    until(lambda: sum(len(uses(hsm).splitlines()) for hsm in hsms()) == 2)
-
-
-def test_awss_cli_and_encryption_sdk_work_over_tls_while_the_leader_is_killed(monkeypatch):
-    monkeypatch.setenv("AWS_ENDPOINT_URL_KMS", "https://" + os.environ["STRONGROOM_KMS_TLS"])
-    monkeypatch.setenv("AWS_CA_BUNDLE", os.environ["STRONGROOM_KMS_CA_FILE"])
-    monkeypatch.setenv("AWS_MAX_ATTEMPTS", "1")
+@own_environment()
+def test_awss_cli_and_encryption_sdk_work_over_tls_while_the_leader_is_killed():
+    os.environ.update(AWS_ENDPOINT_URL_KMS="https://" + os.environ["STRONGROOM_KMS_TLS"], AWS_MAX_ATTEMPTS="1",
+                      AWS_CA_BUNDLE=os.environ["STRONGROOM_KMS_CA_FILE"])
     keys, sdk = [new_key(), new_key()], aws_encryption_sdk.EncryptionSDKClient()
     both, second = (aws_encryption_sdk.StrictAwsKmsMasterKeyProvider(key_ids=ids) for ids in [keys, keys[1:]])
     stop, rounds = threading.Event(), []
@@ -183,7 +149,7 @@ def test_awss_cli_and_encryption_sdk_work_over_tls_while_the_leader_is_killed(mo
     with ThreadPoolExecutor(1) as pool:
         worker = pool.submit(work)
         try:
-            until(lambda: rounds or worker.done())
+            wait_for("the SDK has finished a round", lambda: rounds or worker.done())
             kill_leader()
             key = json.loads(run("aws", "kms", "create-key"))["KeyMetadata"]["KeyId"]
             made = json.loads(run("aws", "kms", "generate-data-key", "--key-id", key, "--key-spec", "AES_256"))

@@ -2,6 +2,7 @@
 
 import grpc
 from google.protobuf import descriptor_pb2, message_factory
+from harness import failure, raises, strongroom
 from support import *
 
 # The fields of Kubernetes' api.proto, in the order of their numbers.
@@ -24,9 +25,9 @@ def call(method, package="v2", **fields):
 
 
 def status_of(method, **fields):
-    with pytest.raises(grpc.RpcError) as caught:
+    with raises(grpc.RpcError) as caught:
         call(method, **fields)
-    return caught.value.code().name
+    return caught.exception.code().name
 
 
 def test_the_key_id_follows_the_key_and_never_comes_back():
@@ -36,7 +37,7 @@ def test_the_key_id_follows_the_key_and_never_comes_back():
     made = []
     with gateway("--kubernetes", SOCKET):
         assert os.stat("kms.sock").st_mode & 0o777 == 0o600
-        assert "in use" in run("strongroom", "kms", "--kubernetes", SOCKET, ok=False)
+        assert "in use" in failure("kms", "--kubernetes", SOCKET)
         for change in [lambda: None, lambda: kms.rotate_key_on_demand(KeyId=first), point_at(second), point_at(first)]:
             change()
             status = call("Status")
@@ -53,4 +54,4 @@ def test_the_key_id_follows_the_key_and_never_comes_back():
         assert status_of("Status", package="v1beta1") == "UNIMPLEMENTED"
         kms.disable_key(KeyId=first)
         assert status_of("Status") == "FAILED_PRECONDITION"
-    run("strongroom", "up")
+    strongroom("up")

@@ -3,9 +3,11 @@
 import functools
 import time
 
+from harness import for_each
 from support import *
 
 EMULATOR_ONLY = ["ReplicateKey", "UpdatePrimaryRegion"]
+alice = client(key=access_key("alice", "none"))
 
 
 def policy(*statements):
@@ -36,11 +38,6 @@ def operations(by, given):
         yield name, model, functools.partial(getattr(by, method), **{it: given[it] for it in model.input_shape.members if it in given})
 
 
-@pytest.fixture(scope="module")
-def alice():
-    return client(key=access_key("alice", "none"))
-
-
 def test_each_state_allows_what_it_allows_at_aws():
     key = new_key(Description="old")
     blob = encrypted(key)
@@ -67,8 +64,8 @@ def test_each_state_allows_what_it_allows_at_aws():
     assert not kms.get_key_rotation_status(KeyId=key)["KeyRotationEnabled"]
 
 
-@pytest.mark.parametrize("kind", [(), ("HMAC_256", "GENERATE_VERIFY_MAC"), ("ECC_NIST_P256", "SIGN_VERIFY")])
-def test_a_keys_state_is_reported_before_its_kind(kind):
+@for_each([(), ("HMAC_256", "GENERATE_VERIFY_MAC"), ("ECC_NIST_P256", "SIGN_VERIFY")])
+def test_a_keys_state_is_reported_before_its_kind(*kind):
     """Each operation for which the model has DisabledException, whether or not it fits the key."""
     key = new_key(*kind)
     given = {**members_for(key), "CiphertextBlob": encrypted(EXAMPLE), "SourceKeyId": key}
@@ -141,7 +138,7 @@ def test_imported_material_can_be_deleted_brought_back_and_rotated():
     assert decrypted(old) == b"secret"
 
 
-def test_an_access_key_has_its_rights_and_ends_at_once(alice):
+def test_an_access_key_has_its_rights_and_ends_at_once():
     key = access_key("app", "use")
     user, reader = client(key=key), client(key=access_key("auditor", "read-only"))
     assert decrypted(encrypted(EXAMPLE, by=user), by=user) == b"secret" and reader.list_keys()["Keys"]
@@ -154,7 +151,7 @@ def test_an_access_key_has_its_rights_and_ends_at_once(alice):
     refused("UnrecognizedClient", encrypted, key=EXAMPLE, by=user)
 
 
-def test_no_operation_lets_a_user_without_rights_through(alice):
+def test_no_operation_lets_a_user_without_rights_through():
     key = new_key()
     alias, blob = new_alias(key), encrypted(key)
     grant = kms.create_grant(KeyId=key, GranteePrincipal=IAM + "user/bob", Operations=["Decrypt", "RetireGrant"])["GrantId"]
@@ -163,7 +160,7 @@ def test_no_operation_lets_a_user_without_rights_through(alice):
         refused("UnsupportedOperation" if "CustomKeyStore" in name or name in EMULATOR_ONLY else "AccessDenied", call)
 
 
-def test_a_policy_decides_and_an_unknown_condition_denies(alice):
+def test_a_policy_decides_and_an_unknown_condition_denies():
     key, context = new_key(), {"EncryptionContext": {"app": "shop"}}
     assert json.loads(kms.get_key_policy(KeyId=key)["Policy"])["Id"] == "key-default-1"
     assert kms.list_key_policies(KeyId=key)["PolicyNames"] == ["default"]
@@ -190,7 +187,7 @@ def test_a_policy_decides_and_an_unknown_condition_denies(alice):
     assert kms.describe_key(KeyId=key) and encrypted(key)
 
 
-def test_a_grant_holds_at_once_and_passes_on_no_more_than_it_has(alice):
+def test_a_grant_holds_at_once_and_passes_on_no_more_than_it_has():
     key, her, context = new_key(), IAM + "user/alice", {"app": "shop", "row": "7"}
     grant = dict(KeyId=key, GranteePrincipal=her, Operations=["Encrypt", "CreateGrant"], Name="shop",
                  Constraints={"EncryptionContextSubset": {"app": "shop"}})
@@ -218,7 +215,7 @@ def test_a_grant_holds_at_once_and_passes_on_no_more_than_it_has(alice):
     refused("Validation", kms.create_grant, **{**grant, "Operations": ["PutKeyPolicy"]})
 
 
-def test_a_grant_for_a_service_or_a_source_is_kept_and_allows_a_user_nothing(alice):
+def test_a_grant_for_a_service_or_a_source_is_kept_and_allows_a_user_nothing():
     key, her, service = new_key(), IAM + "user/alice", "logs.sr-central-1.amazonaws.com"
     source = {"SourceArn": "arn:aws:logs:sr-central-1:111122223333:log-group:a"}
     grant = dict(KeyId=key, GranteeServicePrincipal=service, RetiringServicePrincipal=service, Operations=["Encrypt"],

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import aws_encryption_sdk
 from aws_cryptographic_material_providers import mpl
 from aws_cryptographic_material_providers.mpl import config, models
+from harness import raises, strongroom, wait_for
 from support import *
 
 EAST, WEST, SOUTH = "us-east-1", "eu-west-1", "ap-southeast-2"
@@ -107,9 +108,9 @@ def test_a_primary_key_can_have_chosen_material():
         assert by.generate_mac(KeyId=key, Message=b"m", MacAlgorithm="HMAC_SHA_256")["Mac"] == hmac.digest(bytes(32), b"m", "sha256")
 
 
-def test_the_encryption_sdks_multi_region_keyrings_open_a_message_in_the_replicas_region(monkeypatch):
-    for name, value in [("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "test"), ("AWS_DEFAULT_REGION", EAST)]:
-        monkeypatch.setenv(name, value)
+@own_environment()
+def test_the_encryption_sdks_multi_region_keyrings_open_a_message_in_the_replicas_region():
+    os.environ.update(AWS_ACCESS_KEY_ID="test", AWS_SECRET_ACCESS_KEY="test", AWS_DEFAULT_REGION=EAST)
     key, sdk = primary_with_replica(), aws_encryption_sdk.EncryptionSDKClient()
     providers = mpl.AwsCryptographicMaterialProviders(config.MaterialProvidersConfig())
     generator = providers.create_aws_kms_mrk_multi_keyring(models.CreateAwsKmsMrkMultiKeyringInput(generator=metadata(east, key)["Arn"]))
@@ -120,7 +121,7 @@ def test_the_encryption_sdks_multi_region_keyrings_open_a_message_in_the_replica
         models.CreateAwsKmsMrkDiscoveryKeyringInput(kms_client=by, region=region))
     for keyring in [providers.create_aws_kms_mrk_keyring(strict), discovery(west, WEST)]:
         assert sdk.decrypt(source=message, keyring=keyring)[0] == b"a record"
-    with pytest.raises(aws_encryption_sdk.exceptions.AWSEncryptionSDKClientError):
+    with raises(aws_encryption_sdk.exceptions.AWSEncryptionSDKClientError):
         sdk.decrypt(source=message, keyring=discovery(south, SOUTH))
 
 
@@ -142,7 +143,8 @@ def test_an_aws_managed_key_is_made_on_first_use_and_nobody_manages_it():
     refused("AccessDenied", metadata, by=client(key=access_key("nobody", "none"), region_name=WEST), key="alias/aws/ssm")
 
 
-def test_a_primary_key_is_deleted_after_its_last_replica(monkeypatch):
+@own_environment()
+def test_a_primary_key_is_deleted_after_its_last_replica():
     key, lone = primary_with_replica(), east.create_key(MultiRegion=True)["KeyMetadata"]["KeyId"]
     assert east.schedule_key_deletion(KeyId=lone)["DeletionDate"] == metadata(east, lone)["DeletionDate"]
     state = lambda by: [metadata(by, key).get(it) for it in ["KeyState", "PendingDeletionWindowInDays", "DeletionDate"]]
@@ -167,20 +169,19 @@ def test_a_primary_key_is_deleted_after_its_last_replica(monkeypatch):
     has = lambda by, key: key in [it["KeyId"] for it in by.list_keys(Limit=1000)["Keys"]]
 
     def days_later(days):
-        run("strongroom", "down")
-        monkeypatch.setenv("LD_PRELOAD", clock_library())
-        monkeypatch.setenv("CLOCK_SECONDS", str(days * 86400))
-        shift_boto3(monkeypatch, days)
-        run("strongroom", "up")
-        until(lambda: problems("destruction-held"))
-        run("strongroom", "confirm-clock")
+        strongroom("down")
+        os.environ.update(LD_PRELOAD=clock_library(), CLOCK_SECONDS=str(days * 86400))
+        shift_boto3(days)
+        strongroom("up")
+        wait_for("a destruction is held", lambda: problems("destruction-held"))
+        strongroom("confirm-clock")
 
     try:
         days_later(8)
-        until(lambda: not has(west, key))
+        wait_for("the replica is deleted", lambda: not has(west, key))
         assert state(east) == ["PendingDeletion", None, date + timedelta(days=8)] and regions(east, key) == ("PRIMARY", EAST, [])
         days_later(16)
-        until(lambda: not has(east, key) and f"kms:{key}" not in hsm_labels())
+        wait_for("the primary key is deleted", lambda: not has(east, key) and f"kms:{key}" not in hsm_labels())
         assert metadata(east, kept)["KeyState"] == "PendingReplicaDeletion" and f"kms:{kept}" in hsm_labels()
     finally:
-        run("strongroom", "down")
+        strongroom("down")

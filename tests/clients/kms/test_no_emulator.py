@@ -1,34 +1,31 @@
 """A region that is no emulator, made with `up --region eu-west-3 --account 444455556666`."""
 
+from harness import failure, strongroom, wait_for
 from support import *
 
 OWN = "arn:aws:kms:eu-west-3:444455556666:"
-
-
-def up(*options, **keywords):
-    return run("strongroom", "up", *options, **keywords)
 
 
 def test_both_apis_have_the_chosen_region_and_account():
     assert described(EXAMPLE)["Arn"].startswith(OWN)
     assert boto3.client("sts").get_caller_identity()["Account"] == "444455556666"
     api = boto3.client("cloudhsmv2")
-    hsm, = until(lambda: [hsm for cluster in api.describe_clusters()["Clusters"] for hsm in cluster["Hsms"]])
+    hsm, = wait_for("the API lists the HSM", lambda: [hsm for cluster in api.describe_clusters()["Clusters"] for hsm in cluster["Hsms"]])
     assert hsm["AvailabilityZone"] == "eu-west-3a" and hsm["SubnetId"]
 
 
 def test_up_changes_nothing_that_was_fixed_when_the_region_was_made():
     before = (REGION_DIR / "region.json").read_text()
     Path("seed.yaml").write_text("Keys: []")
-    assert "needs a new region" in up("--kms-emulator", "--hsms", 2, ok=False)
-    assert "needs a new region" in up(env={"STRONGROOM_KMS_EMULATOR": "1"}, ok=False)
-    assert "only for a KMS emulator" in up("--kms-seed", "seed.yaml", ok=False)
-    assert "--region eu-west-3, which cannot be changed" in up("--region", "us-east-1", ok=False)
-    assert "--account 444455556666, which cannot be changed" in up("--account", "000000000000", ok=False)
+    assert "needs a new region" in failure("up", "--kms-emulator", "--hsms", 2)
+    assert "needs a new region" in failure("up", env={"STRONGROOM_KMS_EMULATOR": "1"})
+    assert "only for a KMS emulator" in failure("up", "--kms-seed", "seed.yaml")
+    assert "--region eu-west-3, which cannot be changed" in failure("up", "--region", "us-east-1")
+    assert "--account 444455556666, which cannot be changed" in failure("up", "--account", "000000000000")
     assert (REGION_DIR / "region.json").read_text() == before and not problems("kms-emulator")
     for options, fault in [(["--region", "Paris"], "invalid --region"), (["--account", "12"], "12 digits"),
                            (["--kms-emulator", "--kms-seed", "absent.yaml"], "absent.yaml")]:
-        assert fault in up("--dir", "never", "--address", HOST, "--port-offset", 200, *options, ok=False)
+        assert fault in failure("up", "--dir", "never", "--address", HOST, "--port-offset", 200, *options)
         assert not Path("never").exists()
 
 
@@ -39,7 +36,7 @@ def test_no_variable_or_edited_file_makes_a_gateway_an_emulator():
     before = file.read_text()
     try:
         file.write_text(json.dumps({**json.loads(before), "kms_emulator": True}))
-        assert "cannot become one" in run("strongroom", "kms", "--dir", REGION_DIR, "--listen", free_address(), ok=False)
+        assert "cannot become one" in failure("kms", "--dir", REGION_DIR, "--listen", free_address())
     finally:
         file.write_text(before)
 
@@ -59,16 +56,14 @@ def test_the_gateway_refuses_all_that_an_emulator_takes():
 
 
 def test_an_access_key_takes_a_chosen_id_and_secret():
-    def create(key, *options, **keywords):
-        return run("strongroom", "kms", "access-key", "create", "--user", "ci", "--rights", "use", "--id", key, *options, **keywords)
-
+    create = ["kms", "access-key", "create", "--user", "ci", "--rights", "use", "--id"]
     secret, variable = b64(os.urandom(30)), "STRONGROOM_KMS_SECRET_ACCESS_KEY"
     Path("secret").write_text(f"\ufeff{secret}\r\n")
-    outputs = [create("AKIAFROMAFILE0000000", "--secret-file", "secret"), create("AKIAFROMAVARIABLE000", env={variable: secret})]
+    outputs = [strongroom(*create, "AKIAFROMAFILE0000000", "--secret-file", "secret"), strongroom(*create, "AKIAFROMAVARIABLE000", env={variable: secret})]
     for output in outputs:
         assert secret not in output
         encrypted(EXAMPLE, by=client(key={**json.loads(output), "SecretAccessKey": secret}))
-    assert "already exists" in create("AKIAFROMAFILE0000000", ok=False)
-    assert "16 to 128" in create("test", ok=False)
+    assert "already exists" in failure(*create, "AKIAFROMAFILE0000000")
+    assert "16 to 128" in failure(*create, "test")
     for weak in ["test", ""]:
-        assert "32 to 128" in create("AKIAWITHAWEAKSECRET0", env={variable: weak}, ok=False)
+        assert "32 to 128" in failure(*create, "AKIAWITHAWEAKSECRET0", env={variable: weak})

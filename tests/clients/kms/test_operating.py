@@ -1,23 +1,21 @@
 """Other accounts, restores, and the days that pass while no gateway runs."""
 
-import sys
 import time
 
+from control import forms
+from harness import attempt, failure, run, strongroom, wait_for
 from support import *
-
-sys.path.append(str(HERE.parent / "control"))
-import forms  # noqa: E402
 
 DAY = 86400
 
 
 def test_a_gateway_that_cannot_start_names_the_cure():
-    assert "kms init" in run("strongroom", "kms", env={"STRONGROOM_KMS_PIN": os.environ["CLOUDHSM_PIN"]}, ok=False)
-    assert "--allow-plain-http" in run("strongroom", "kms", "--listen", "192.0.2.1:1", ok=False)
-    assert "alias/kubernetes" in run("strongroom", "kms", "--kubernetes", f"unix://{os.getcwd()}/s", ok=False)
-    assert "never change" in run("strongroom", "kms", "init", "--region", "eu-west-1", ok=False)
-    assert "does not fit" in run("strongroom", "kms", "--listen-tls", free_address(), "--certificate", REGION_DIR / "kms/tls.crt",
-                                 "--private-key", REGION_DIR / "customerCA.key", ok=False)
+    assert "kms init" in failure("kms", env={"STRONGROOM_KMS_PIN": os.environ["CLOUDHSM_PIN"]})
+    assert "--allow-plain-http" in failure("kms", "--listen", "192.0.2.1:1")
+    assert "alias/kubernetes" in failure("kms", "--kubernetes", f"unix://{os.getcwd()}/s")
+    assert "never change" in failure("kms", "init", "--region", "eu-west-1")
+    assert "does not fit" in failure("kms", "--listen-tls", free_address(), "--certificate", REGION_DIR / "kms/tls.crt",
+                                     "--private-key", REGION_DIR / "customerCA.key")
 
 
 def test_the_pin_and_the_certificate_are_read_as_people_save_them():
@@ -44,11 +42,11 @@ def test_each_crypto_user_is_an_account_and_a_changed_password_locks_nobody_out(
         assert other.list_keys()["Keys"] == []
         refused("InvalidCiphertext", decrypted, blob=encrypted(EXAMPLE), by=other)
         run("cloudhsm-cli", "user", "change-password", *user, "second-password", env=admin)
-        until(lambda: "no longer takes this PIN" in process.log.read_text())
+        wait_for("the gateway notices the new password", lambda: "no longer takes this PIN" in process.log.read_text())
         assert "restart it" in refused("DependencyTimeout", other.list_keys)
-        until(lambda: send(process.url + "/ping", method="GET")[0] == 503)
+        wait_for("the gateway is not ready", lambda: send(process.url + "/ping", method="GET")[0] == 503)
         assert "password" in send(process.url + "/ping", method="GET")[1]
-    assert subprocess.run(["strongroom", "kms"], env={**os.environ, **env}).returncode == 77
+    assert attempt("kms", env=env).returncode == 77
     assert owner("access-key", "list", env={"STRONGROOM_KMS_PIN": "kmsuser:second-password"})
 
 
@@ -58,13 +56,14 @@ def test_a_backup_restored_on_another_cluster_opens_yesterdays_ciphertexts():
     alias, old = new_alias(key), encrypted(key)
     kms.rotate_key_on_demand(KeyId=key)
     new = encrypted(key)
-    env = restored_clone(run("strongroom", "backup", "create").strip())
+    env = restored_clone(strongroom("backup", "create").strip())
     kms.disable_key(KeyId=key)
     with gateway(env=env) as process:
         assert [decrypted(blob, by=client(process.url), KeyId=alias) for blob in [old, new]] == [b"secret"] * 2
 
 
-def test_the_leader_rotates_expires_and_deletes_while_no_gateway_runs(monkeypatch):
+@own_environment()
+def test_the_leader_rotates_expires_and_deletes_while_no_gateway_runs():
     rotating, paused, ending, expiring = new_key(), new_key(), new_key(), new_key(Origin="EXTERNAL")
     for key in [rotating, paused]:
         kms.enable_key_rotation(KeyId=key, RotationPeriodInDays=90)
@@ -76,23 +75,22 @@ def test_the_leader_rotates_expires_and_deletes_while_no_gateway_runs(monkeypatc
     kms.delete_alias(AliasName=EXAMPLE)
     withdrawn = new_key(Origin="EXTERNAL")
     bring(withdrawn, os.urandom(32))
-    run("strongroom", "audit", "export", "--archive", "archive")
+    strongroom("audit", "export", "--archive", "archive")
     kms.delete_imported_key_material(KeyId=withdrawn)
-    run("strongroom", "down")
+    strongroom("down")
 
-    monkeypatch.setenv("LD_PRELOAD", clock_library())
-    monkeypatch.setenv("CLOCK_SECONDS", str(91 * DAY))
-    shift_boto3(monkeypatch, 91)
+    os.environ.update(LD_PRELOAD=clock_library(), CLOCK_SECONDS=str(91 * DAY))
+    shift_boto3(91)
     try:
-        run("strongroom", "up", "--no-kms")
-        assert f"KMS API on {ENDPOINT}: stopped" in run("strongroom", "status", "--ready")
+        strongroom("up", "--no-kms")
+        assert f"KMS API on {ENDPOINT}: stopped" in strongroom("status", "--ready")
         count = lambda labels: [sum(key[-36:] in label for label in labels) for key in [rotating, paused, ending, expiring]]
         # To the HSM, three months switched off look like a wrong clock.
-        until(lambda: count(hsm_labels())[:3] == [2, 1, 1] and problems("destruction-held"))
+        wait_for("one key is rotated and the destructions are held", lambda: count(hsm_labels())[:3] == [2, 1, 1] and problems("destruction-held"))
         assert count(hsm_labels())[3]
-        run("strongroom", "confirm-clock")
-        until(lambda: count(hsm_labels()) == [2, 1, 0, 0])
-        run("strongroom", "up")
+        strongroom("confirm-clock")
+        wait_for("both keys are destroyed", lambda: count(hsm_labels()) == [2, 1, 0, 0])
+        strongroom("up")
         assert [it["RotationType"] for it in kms.list_key_rotations(KeyId=rotating)["Rotations"]] == ["AUTOMATIC"]
         assert decrypted(old) == decrypted(encrypted(rotating)) == b"secret"
         assert described(expiring)["KeyState"] == "PendingImport"
@@ -101,11 +99,11 @@ def test_the_leader_rotates_expires_and_deletes_while_no_gateway_runs(monkeypatc
         assert not {alias, EXAMPLE} & {it["AliasName"] for it in kms.list_aliases()["Aliases"]}
 
         # The report names each key that ended, whether by the schedule or by a caller.
-        run("strongroom", "audit", "export", "--archive", "archive")
-        sections = {it["id"]: it["rows"] for it in json.loads(run("strongroom", "report", "archive", "--json"))["sections"]}
+        strongroom("audit", "export", "--archive", "archive")
+        sections = {it["id"]: it["rows"] for it in json.loads(strongroom("report", "archive", "--json"))["sections"]}
         destroyed = [(row["by"], it) for row in sections["changes"] for it in row["about"] if it.startswith("destroyed ")]
         ended_by = [[by for by, it in destroyed if f"(kms:{key[-36:]})" in it] for key in [rotating, ending, expiring, withdrawn]]
         assert ended_by == [[], ["(HSM or operator)"], ["(HSM or operator)"], ["kms_gateway"]], destroyed
         assert [it["age_in_days"] for it in sections["ages"] if rotating[-36:] in it["label"]] == [91, 0]
     finally:
-        run("strongroom", "down")
+        strongroom("down")

@@ -5,12 +5,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from cryptography.hazmat.primitives.asymmetric import rsa
+from harness import failure, run, wait_for
 from support import *
 
 ISSUER, AUDIENCE, SUBJECT = "https://issuer.example", "kms.example", "system:serviceaccount:shop:web"
 ISSUER_KEY = rsa.generate_private_key(65537, 2048)
 SESSIONS = "arn:aws:sts::111122223333:assumed-role/"
-ROLE_NUMBERS = itertools.count()
 
 
 def admin(*args):
@@ -66,29 +66,14 @@ def policy(*statements):
     return json.dumps({"Version": "2012-10-17", "Statement": [{**defaults, **it} for it in [first, *statements]]})
 
 
-@pytest.fixture(scope="module", autouse=True)
-def issuer():
-    pem = ISSUER_KEY.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
-    Path("issuer.pem").write_bytes(pem)
-    admin("issuer", "set", "--name", "test", "--issuer", ISSUER, "--audience", AUDIENCE, "--keys", "issuer.pem")
-    bind("shop")
-    owner("role", "set", "shop", "--rights", "use")
+Path("issuer.pem").write_bytes(ISSUER_KEY.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo))
+admin("issuer", "set", "--name", "test", "--issuer", ISSUER, "--audience", AUDIENCE, "--keys", "issuer.pem")
+bind("shop")
+owner("role", "set", "shop", "--rights", "use")
+second = UNTIL_EXIT.enter_context(gateway("--events", "role-events"))
 
 
-@pytest.fixture(scope="module")
-def second():
-    with gateway("--events", "role-events") as process:
-        yield process
-
-
-@pytest.fixture
-def role():
-    name = f"app{next(ROLE_NUMBERS)}"
-    bind(name)
-    return name
-
-
-def test_concurrent_first_sessions_work_on_both_gateways(second):
+def test_concurrent_first_sessions_work_on_both_gateways():
     clients = [STS, sts(second.url)]
     with ThreadPoolExecutor(12) as pool:
         keys = list(pool.map(lambda by: credentials("shop", by=by), clients * 6))
@@ -103,7 +88,7 @@ def test_sdk_encrypts_with_only_the_web_identity_variables():
            "AWS_ENDPOINT_URL": "https://" + os.environ["STRONGROOM_KMS_TLS"], "AWS_CA_BUNDLE": os.environ["STRONGROOM_KMS_CA_FILE"],
            "AWS_EC2_METADATA_DISABLED": "true", "HOME": os.getcwd()}
     program = "import boto3; print(boto3.client('kms').encrypt(KeyId='alias/example', Plaintext=b'pod')['CiphertextBlob'].hex())"
-    assert decrypted(bytes.fromhex(subprocess.check_output([sys.executable, "-c", program], env=env, text=True))) == b"pod"
+    assert decrypted(bytes.fromhex(run(sys.executable, "-c", program, env=env, inherit_env=False))) == b"pod"
 
 
 def test_caller_identity_names_the_session_or_user():
@@ -145,7 +130,8 @@ def test_tampered_credentials_are_refused():
     refused("InvalidSignature", kms_as({**key, "SecretAccessKey": other["SecretAccessKey"]}).list_keys)
 
 
-def test_role_has_no_rights_until_they_are_set(role):
+def test_role_has_no_rights_until_they_are_set():
+    bind(role := "app0")
     app = kms_as(credentials(role))
     assert f"User: {SESSIONS}{role}/pod " in refused("AccessDenied", encrypted, key=EXAMPLE, by=app)
     refused("AccessDenied", app.list_keys)
@@ -156,10 +142,11 @@ def test_role_has_no_rights_until_they_are_set(role):
     assert (listed["Rights"], listed["Bindings"][0]["Subject"]) == ("Use", SUBJECT)
     owner("role", "set", role, "--rights", "none")
     refused("AccessDenied", encrypted, key=EXAMPLE, by=app)
-    assert "no binding names" in run("strongroom", "kms", "role", "set", "typo", "--rights", "use", ok=False)
+    assert "no binding names" in failure("kms", "role", "set", "typo", "--rights", "use")
 
 
-def test_policies_and_grants_name_the_role_or_its_session(role):
+def test_policies_and_grants_name_the_role_or_its_session():
+    bind(role := "app1")
     apps = [kms_as(credentials(role, RoleSessionName=name)) for name in ["pod", "job"]]
     allowed = lambda key: [{None: True, "AccessDeniedException": False}[error_of(encrypted, key, by=app)] for app in apps]
     arn, session, everyone = f"{IAM}role/{role}", f"{SESSIONS}{role}/pod", {"Principal": "*"}
@@ -178,7 +165,7 @@ def test_policies_and_grants_name_the_role_or_its_session(role):
         assert arn in refused("MalformedPolicyDocument", new_key, Policy=policy({"Principal": {"AWS": mistyped}}))
 
 
-def test_removed_binding_ends_only_its_sessions(second):
+def test_removed_binding_ends_only_its_sessions():
     binding = bind("shop", subject="job")
     key, kept = credentials("shop", WebIdentityToken=jwt(sub="job")), credentials("shop")
     apps = [kms_as(key), kms_as(key, second.url)]
@@ -187,11 +174,11 @@ def test_removed_binding_ends_only_its_sessions(second):
     assert error_of(assume, "shop", WebIdentityToken=jwt(sub="job")) == "AccessDenied"
     bind("shop", subject="job")
     for app in apps:
-        assert until(lambda: error_of(encrypted, EXAMPLE, by=app)) == "UnrecognizedClientException"
+        assert wait_for("the session ends", lambda: error_of(encrypted, EXAMPLE, by=app)) == "UnrecognizedClientException"
     encrypted(EXAMPLE, by=kms_as(kept))
 
 
-def test_revoked_sessions_end_on_every_gateway(second):
+def test_revoked_sessions_end_on_every_gateway():
     key = credentials("shop", by=sts(second.url))
     encrypted(EXAMPLE, by=kms_as(key))
     owner("role", "revoke-sessions")
@@ -201,17 +188,18 @@ def test_revoked_sessions_end_on_every_gateway(second):
         encrypted(EXAMPLE, by=kms_as(renewed, endpoint))
 
 
-def test_credentials_expire_by_duration_or_maximum_age(monkeypatch):
+@own_environment()
+def test_credentials_expire_by_duration_or_maximum_age():
     bind("shop", "--max-age", "1h", subject="brief")
     default, long = credentials("shop"), credentials("shop", DurationSeconds=43200)
     capped = credentials("shop", DurationSeconds=43200, WebIdentityToken=jwt(sub="brief"))
-    shift_boto3(monkeypatch, 1 / 12)
+    shift_boto3(1 / 12)
     with gateway(env={"LD_PRELOAD": clock_library(), "CLOCK_SECONDS": "7200"}) as later:
         errors = [error_of(encrypted, EXAMPLE, by=kms_as(key, later.url)) for key in [default, capped, long]]
     assert errors == ["ExpiredTokenException", "ExpiredTokenException", None]
 
 
-def test_events_name_role_and_subject_without_secrets(second):
+def test_events_name_role_and_subject_without_secrets():
     token = jwt()
     key = credentials("shop", by=sts(second.url), WebIdentityToken=token)
     encrypted(EXAMPLE, by=kms_as(key, second.url))

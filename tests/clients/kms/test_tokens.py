@@ -4,6 +4,7 @@ import time
 
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from harness import execute, for_each, raises, run, strongroom
 from support import *
 
 ISSUER, AUDIENCE = "https://git.example", "hsm.example"
@@ -41,7 +42,7 @@ def logs_in(text):
     Path("token").write_text(text)
     env = {name: value for name, value in os.environ.items() if name != "CLOUDHSM_PIN"}
     env.update(CLOUDHSM_ROLE="crypto-user", STRONGROOM_LOGIN_TOKEN_FILE="token")
-    return subprocess.run(["cloudhsm-cli", "user", "binding", "list"], env=env, capture_output=True, check=False).returncode == 0
+    return execute("cloudhsm-cli", "user", "binding", "list", env=env, inherit_env=False).returncode == 0
 
 
 def test_mixed_key_set_serves_each_algorithm_and_names_the_rest():
@@ -61,7 +62,7 @@ def test_pem_keys_need_no_algorithm():
     assert [it for it in ["RS256", "PS512", "ES384", "ES256"] if not logs_in(token(it))] == ["ES256"]
 
 
-@pytest.mark.parametrize("start", ["repo:acme/shop:ref:refs/tags/v", "project_path:acme/shop:ref_type:tag:ref:v"])
+@for_each(["repo:acme/shop:ref:refs/tags/v", "project_path:acme/shop:ref_type:tag:ref:v"])
 def test_one_binding_serves_every_release(start):
     trust([jwk("RS256")])
     pattern, other = start + "*", token(subject=start.replace("shop", "shop2") + "1.0")
@@ -72,17 +73,17 @@ def test_one_binding_serves_every_release(start):
     owner("role", "set", "release", "--rights", "use")
     sts = boto3.client("sts", endpoint_url=ENDPOINT)
     request = {"RoleArn": IAM + "role/release", "RoleSessionName": "job"}
-    with pytest.raises(ClientError, match="AccessDenied"):
+    with raises(ClientError, "AccessDenied"):
         sts.assume_role_with_web_identity(**request, WebIdentityToken=other)
     assumed = sts.assume_role_with_web_identity(**request, WebIdentityToken=token(subject=start + "2.0"))
     assert assumed["SubjectFromWebIdentityToken"] == start + "2.0"
     encrypted(EXAMPLE, by=client(ENDPOINT, assumed["Credentials"], aws_session_token=assumed["Credentials"]["SessionToken"]))
 
     assert binding["subject"] == pattern and binding in admin("binding", "list")["bindings"]
-    run("strongroom", "audit", "export", "--archive", "archive", env=ADMIN)
-    [rows] = [it["rows"] for it in json.loads(run("strongroom", "report", "archive", "--json"))["sections"] if it["id"] == "bindings"]
+    strongroom("audit", "export", "--archive", "archive", env=ADMIN)
+    [rows] = [it["rows"] for it in json.loads(strongroom("report", "archive", "--json"))["sections"] if it["id"] == "bindings"]
     assert [it["kms_role"] for it in rows if it["subject"] == pattern] == [None, "release"]
     logs = sorted(Path("archive").glob("*/*.audit"))
-    records = [json.loads(it) for it in run("strongroom", "audit", "query", *logs, env=ADMIN).splitlines()]
+    records = [json.loads(it) for it in strongroom("audit", "query", *logs, env=ADMIN).splitlines()]
     uses = [(it["command"], it["subject"]) for it in records if it.get("detail") == "matches " + pattern]
     assert uses == [("open-login", start + "1.0"), ("assume-kms-role", start + "2.0")]

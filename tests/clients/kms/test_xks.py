@@ -1,6 +1,7 @@
 """The external key store proxy, called as AWS KMS calls it. The last test kills all HSMs."""
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from harness import failure, run, wait_for
 from support import *
 
 ADDRESS = free_address()
@@ -28,18 +29,16 @@ def call(key, path, address=ADDRESS, **members):
     return json.loads(text) if status == 200 else f"{status} {json.loads(text)['errorName']}"
 
 
-@pytest.fixture(scope="module")
-def key():
-    Path("material").write_bytes(MATERIAL)
-    run("pkcs11-tool", "--module", os.environ["STRONGROOM_PKCS11"], "--login", "--pin", "env:STRONGROOM_KMS_PIN", "--write-object", "material",
-        "--type", "secrkey", "--key-type", "AES:32", "--label", "known", "--usage-decrypt", "--private", "--sensitive")
-    aes_key("encrypt-only", decrypt="false")
-    aes_key("other")
-    with gateway("--xks", ADDRESS, "--xks-prefix", "/ours", "--events", "xks-events"):
-        yield credential("--key", "known", "--key", "encrypt-only")
+Path("material").write_bytes(MATERIAL)
+run("pkcs11-tool", "--module", os.environ["STRONGROOM_PKCS11"], "--login", "--pin", "env:STRONGROOM_KMS_PIN", "--write-object", "material",
+    "--type", "secrkey", "--key-type", "AES:32", "--label", "known", "--usage-decrypt", "--private", "--sensitive")
+aes_key("encrypt-only", decrypt="false")
+aes_key("other")
+UNTIL_EXIT.enter_context(gateway("--xks", ADDRESS, "--xks-prefix", "/ours", "--events", "xks-events"))
+key = credential("--key", "known", "--key", "encrypt-only")
 
 
-def test_the_four_calls_answer_as_the_specification_says(key):
+def test_the_four_calls_answer_as_the_specification_says():
     assert call(key, "health")["ekmFleetDetails"][0]["healthStatus"] == "ACTIVE"
     assert call(key, "keys/known/metadata") == {"keySpec": "AES_256", "keyUsage": ["ENCRYPT", "DECRYPT"], "keyStatus": "ENABLED"}
     assert call(key, "keys/encrypt-only/metadata")["keyUsage"] == ["ENCRYPT"]
@@ -52,7 +51,7 @@ def test_the_four_calls_answer_as_the_specification_says(key):
     assert events("xks-events")[-2]["requestParameters"].keys() == {"requestMetadata", "encryptionAlgorithm", "ciphertextDataIntegrityValueAlgorithm"}
 
 
-def test_our_vectors_and_other_proxies_ciphertexts_open_also_after_a_rotation(key):
+def test_our_vectors_and_other_proxies_ciphertexts_open_also_after_a_rotation():
     messages = [{name: bytes.fromhex(value) for name, value in it.items()} for it in VECTORS["xks"]]
     for aad, shown, metadata, iv in [(b"aad", sha256(b"aad"), b"", 12), (b"aad", b"aad", b"", 12), (b"aad", b"aad", b"v=1", 16), (b"", b"", b"", 12),
                                      (b"aad", b"aad", b"\1" * 20, 12)]:
@@ -61,13 +60,13 @@ def test_our_vectors_and_other_proxies_ciphertexts_open_also_after_a_rotation(ke
                              ciphertext=sealed[:-16], authenticationTag=sealed[-16:]))
     cli("key", "rotate", "--filter", "attr.label=known")
     encrypt = lambda: call(key, "keys/known/encrypt", plaintext=PLAINTEXT)
-    until(lambda: base64.b64decode(encrypt()["ciphertextMetadata"])[:4] == bytes([1, 0, 0, 2]))
+    wait_for("the new version encrypts", lambda: base64.b64decode(encrypt()["ciphertextMetadata"])[:4] == bytes([1, 0, 0, 2]))
     for message in [*messages, encrypt()]:
         assert call(key, "keys/known/decrypt", **message) == {"plaintext": b64(PLAINTEXT)}
         assert call(key, "keys/known/decrypt", **{**message, "additionalAuthenticatedData": b"bad"}) == "400 InvalidCiphertextException"
 
 
-def test_credentials_reach_only_their_keys_and_change_without_a_restart(key):
+def test_credentials_reach_only_their_keys_and_change_without_a_restart():
     second = credential("--key", "other", "--principal", "*:user/Alice")
     encrypt = lambda by=second, **members: call(by, "keys/other/encrypt", plaintext=b"x", **members)
     assert "ciphertext" in encrypt()
@@ -75,16 +74,16 @@ def test_credentials_reach_only_their_keys_and_change_without_a_restart(key):
     assert encrypt(requestMetadata={**ABOUT, "awsPrincipalArn": "arn:aws:iam::444455556666:user/Bob"}) == "403 AccessDeniedException"
     refused("UnrecognizedClient", client(key={"AccessKeyId": second[0], "SecretAccessKey": second[1]}).list_keys)
     owner("xks", "set", second[0], "--disabled-key", "other")
-    until(lambda: encrypt() == "400 InvalidStateException")
+    wait_for("the key is disabled", lambda: encrypt() == "400 InvalidStateException")
     assert call(second, "keys/other/metadata")["keyStatus"] == "DISABLED"
     aes_key("other")
-    until(lambda: encrypt() == "500 InternalException")
+    wait_for("the label is ambiguous", lambda: encrypt() == "500 InternalException")
     owner("xks", "delete", second[0])
-    until(lambda: encrypt() == "401 AuthenticationFailedException")
-    assert "no AES-256 key" in run("strongroom", "kms", "xks", "create", "--key", "mistyped", ok=False)
+    wait_for("the credential is deleted", lambda: encrypt() == "401 AuthenticationFailedException")
+    assert "no AES-256 key" in failure("kms", "xks", "create", "--key", "mistyped")
 
 
-def test_a_key_that_another_user_shares_under_the_same_label_is_not_used(key):
+def test_a_key_that_another_user_shares_under_the_same_label_is_not_used():
     neighbour = lambda *words: run("cloudhsm-cli", "key", *words)
     for label in ["payroll", "theirs"]:
         neighbour("generate-symmetric", "aes", "--label", label, "--key-length-bytes", 32, "--attributes", "encrypt=true", "decrypt=true")
@@ -93,10 +92,10 @@ def test_a_key_that_another_user_shares_under_the_same_label_is_not_used(key):
     aes_key("payroll")
     made = call(credential("--key", "payroll"), "keys/payroll/encrypt", plaintext=b"x")
     assert base64.b64decode(made["ciphertextMetadata"])[:4] == bytes([1, 0, 0, 1])
-    assert "owns no" in run("strongroom", "kms", "xks", "create", "--key", "theirs", ok=False)
+    assert "owns no" in failure("kms", "xks", "create", "--key", "theirs")
 
 
-def test_the_other_errors_of_the_specification(key):
+def test_the_other_errors_of_the_specification():
     for other in [None, (key[0], "x" * 43), (os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])]:
         assert call(other, "health") == "401 AuthenticationFailedException"
     assert call(None, "keys/known") == "404 InvalidUriPathException"
@@ -110,13 +109,13 @@ def test_the_other_errors_of_the_specification(key):
     assert call(key, "keys/encrypt-only/encrypt", plaintext=b"x", ciphertextDataIntegrityValueAlgorithm="SHA_256") == "400 InvalidKeyUsageException"
     slow = free_address()
     with gateway("--xks", slow, "--xks-prefix", "ours", "--rate", 1):
-        until(lambda: call(key, "health", slow) == "429 ThrottlingException")
+        wait_for("the rate is limited", lambda: call(key, "health", slow) == "429 ThrottlingException")
 
 
-def test_it_answers_until_the_last_hsm_is_gone(key):
+def test_it_answers_until_the_last_hsm_is_gone():
     made = call(key, "keys/known/encrypt", plaintext=b"x")
     for hsm in sorted(hsms(), key=lambda hsm: hsm["role"] != "leader"):
         assert call(key, "keys/known/decrypt", **made) == {"plaintext": b64(b"x")}
         assert decrypted(encrypted(EXAMPLE)) == b"secret"
         os.kill(hsm["process-id"], signal.SIGKILL)
-    until(lambda: call(key, "health") == "503 DependencyTimeoutException")
+    wait_for("the proxy reports the outage", lambda: call(key, "health") == "503 DependencyTimeoutException")

@@ -1,4 +1,4 @@
-//! The KMS gateway, driven by AWS's clients, gRPC's and the manual's. The scenarios are in `tests/clients/kms`.
+//! The KMS gateway, driven by AWS's clients, gRPC's and the manual's. The cases are in `tests/clients/kms`.
 
 use std::path::PathBuf;
 
@@ -111,7 +111,7 @@ fn a_gateway_on_a_local_token_has_every_algorithm() {
         .env("AWS_DEFAULT_REGION", "sr-central-1")
         .env("AWS_ACCESS_KEY_ID", key["AccessKeyId"].as_str().expect("an id"))
         .env("AWS_SECRET_ACCESS_KEY", key["SecretAccessKey"].as_str().expect("a secret"));
-    script(python, "cryptography").passes();
+    script(python).arg("cryptography").passes();
 }
 
 #[test]
@@ -142,18 +142,15 @@ fn sops_cosign_terraform_java_and_kubernetes_work_as_the_manual_says() {
         .ok();
 }
 
-/// Runs these scenarios, one after the other.
 fn run(region: &Region, names: &[&str]) {
     let is_large = names.iter().any(|name| NEED_LARGE_PACKAGES.contains(name));
     let python = if is_large { python_with_large_packages() } else { python() };
-    for name in names {
-        script(region.program(python.to_str().expect("a path")), name).passes();
-    }
+    script(region.program(python.to_str().expect("a path"))).args(names).passes();
 }
 
-fn script(python: Program, name: &str) -> Program {
+fn script(python: Program) -> Program {
     let programs = [release().join("strongroom"), python_and(&[]).with_file_name("aws")];
-    scenario(without_aws(python), &format!("kms/test_{name}"))
+    scenario(without_aws(python), "kms/main")
         .without("STRONGROOM_NO_KMS")
         .env("PATH", path_with(&programs))
 }
