@@ -1,24 +1,20 @@
 """Evaluates the shipped alert rules on a real scrape, with promtool."""
 
 import json
-import subprocess
 import tempfile
 import time
 from pathlib import Path
 
+from harness import run
+
 RULES = Path(__file__).resolve().parents[2] / "deploy/monitoring/alerts.yml"
-
-
-def promtool(*arguments, text=None):
-    ran = subprocess.run(["promtool", *arguments], input=text, capture_output=True, text=True)
-    assert ran.returncode == 0, ran.stdout + ran.stderr
 
 
 def run_rule_tests(tests, step_minutes):
     with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
         json.dump({"rule_files": [str(RULES)], "evaluation_interval": f"{step_minutes}m", "tests": tests}, file)
         file.flush()
-        promtool("test", "rules", file.name)
+        run("promtool", "test", "rules", file.name)
 
 
 def assert_fires(name, scrape):

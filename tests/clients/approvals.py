@@ -2,8 +2,9 @@
 
 import base64
 import json
-import subprocess
 from pathlib import Path
+
+from harness import run
 
 
 def ask(session, command, error_code=0):
@@ -28,14 +29,14 @@ class Approvers:
     def key(self, name):
         key = self.directory / f"approver-{name}.key"
         if not key.exists():
-            subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
-            subprocess.run(["openssl", "rsa", "-in", key, "-pubout", "-out", key.with_suffix(".pem")], check=True, capture_output=True)
+            run("openssl", "genrsa", "-out", key, "2048")
+            run("openssl", "rsa", "-in", key, "-pubout", "-out", key.with_suffix(".pem"))
         return key
 
     def sign(self, path, *names):
         def signature(name, signed):
             command = ["openssl", "dgst", "-sha256", "-sign", self.key(name)]
-            return base64.b64encode(subprocess.check_output(command, input=base64.b64decode(signed["approval_data"]))).decode()
+            return base64.b64encode(run(*command, input=base64.b64decode(signed["approval_data"]), text=False)).decode()
 
         token = json.loads(path.read_text())
         if "tokens" in token:

@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from cases import case, finish
+from harness import case, execute, finish, run
 
 PREFIX = sys.argv[1]
 OPENSSL = f"{PREFIX}/bin/openssl"
@@ -36,19 +36,19 @@ commonName = supplied
 """
 
 
-def run(command, env=HSM, fails=False, stdin=b""):
-    result = subprocess.run(command, env=env, input=stdin, capture_output=True, timeout=120, check=False)
-    output = (result.stdout + result.stderr).decode(errors="replace")
-    assert result.returncode > 0 if fails else result.returncode == 0, f"{command}: {result.returncode}\n{output}"
-    return output
+def openssl(line, env, fails=False, input=""):
+    """Its standard output and standard error. A crash does not count as a failure."""
+    ran = execute(OPENSSL, *line.split(), env=env, input=input, errors="replace", timeout=120)
+    assert ran.returncode > 0 if fails else ran.returncode == 0, ran
+    return ran.stdout + ran.stderr
 
 
 def hsm(line, fails=False):
-    return run([OPENSSL, *line.split()], HSM, fails)
+    return openssl(line, HSM, fails)
 
 
 def software(line, fails=False):
-    return run([OPENSSL, *line.split()], SOFTWARE, fails)
+    return openssl(line, SOFTWARE, fails)
 
 
 def read(name):
@@ -62,7 +62,7 @@ def key_files(name):
         f"generate-file --encoding reference-pem --path {name}.key --filter attr.label={name} attr.class=private-key",
         f"generate-file --encoding pem --path {name}.pub --filter attr.label={name} attr.class=public-key",
     ]:
-        run(["cloudhsm-cli", "key", *line.split()])
+        run("cloudhsm-cli", "key", *line.split(), env=HSM)
     for key in [f"{name}.key", f"pkcs11:object={name};type=private", f"pkcs11:object={name};type=public -pubin"]:
         assert hsm(f"pkey -pubout -in {key}") == software(f"pkey -pubin -in {name}.pub")
     assert "BEGIN PRIVATE" not in hsm(f"pkey -in {name}.key", fails=True)
@@ -106,20 +106,19 @@ def cms_without_attributes(name):
     if software("version").startswith("OpenSSL 3."):
         software(f"{sign} -signer leaf.crt -inkey leaf.key", fails=True)
         return
-    run([OPENSSL, *f"{sign} -signer {name}.crt -inkey {name}.key".split()], {**HSM, "OPENSSL_CONF": "preferred.cnf"})
+    openssl(f"{sign} -signer {name}.crt -inkey {name}.key", {**HSM, "OPENSSL_CONF": "preferred.cnf"})
     software(f"cms -verify -binary -inform DER -in signed -content message -CAfile {name}.crt")
 
 
 def handshake(server, server_env, client, client_env):
     def options(own, peer):
-        return f"-tls1_3 -key {own}.key -cert {own}.crt -CAfile {peer}.crt -verify_return_error".split()
+        return f"-tls1_3 -key {own}.key -cert {own}.crt -CAfile {peer}.crt -verify_return_error"
 
-    command = [OPENSSL, "s_server", "-www", "-Verify", "1", "-accept", "127.0.0.1:0", *options(server, client)]
+    command = [OPENSSL, "s_server", "-www", "-Verify", "1", "-accept", "127.0.0.1:0", *options(server, client).split()]
     with subprocess.Popen(command, env=server_env, stdout=subprocess.PIPE, text=True) as process:
         try:
             address = next(line.split()[1] for line in process.stdout if line.startswith("ACCEPT"))
-            command = [OPENSSL, "s_client", "-quiet", "-connect", address, *options(client, server)]
-            page = run(command, client_env, stdin=b"GET / HTTP/1.0\r\n\r\n")
+            page = openssl(f"s_client -quiet -connect {address} {options(client, server)}", client_env, input="GET / HTTP/1.0\r\n\r\n")
             assert f"Subject: CN={client}" in page, page
         finally:
             process.kill()
@@ -158,7 +157,7 @@ def external_mu(name):
 
 
 def message_in_parts(name):
-    run(["./sign_message", name, f"{name}.key", "signature"])
+    run("./sign_message", name, f"{name}.key", "signature", env=HSM)
     software(f"dgst -verify {name}.pub -signature signature message")
 
 
@@ -213,7 +212,7 @@ def main():
     software("req -new -newkey ML-DSA-65 -noenc -keyout leaf.key -subj /CN=leaf -out leaf.csr")
     software("req -x509 -new -key leaf.key -subj /CN=leaf -out leaf.crt")
     library = [f"-I{PREFIX}/include", f"-L{PREFIX}/lib", f"-Wl,-rpath,{PREFIX}/lib", "-lcrypto"]
-    run(["cc", Path(__file__).with_name("openssl_sign_message.c"), "-o", "sign_message", *library])
+    run("cc", Path(__file__).with_name("openssl_sign_message.c"), "-o", "sign_message", *library)
     for names, checks in [
         (KINDS, [key_files, signatures, certificate_authority, cms, tls_server, tls_client]),
         (ML_DSA, [context_strings, external_mu, message_in_parts, unsupported_options_are_refused]),

@@ -8,6 +8,7 @@ import sys
 
 import PyKCS11
 from PyKCS11 import PyKCS11Error
+from harness import finish
 
 CURVE = bytes.fromhex("06082a8648ce3d030107")
 
@@ -130,7 +131,7 @@ def main(module, pin):
     assert not session.findObjects([(PyKCS11.CKA_LABEL, "py-ec")])
     session.logout()
     session.closeSession()
-    print("ok")
+    finish("pykcs11")
 
 
 if __name__ == "__main__":

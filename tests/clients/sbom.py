@@ -8,6 +8,7 @@ from pathlib import Path
 
 from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
+from harness import finish
 
 lock = tomllib.loads((Path(__file__).resolve().parents[2] / "Cargo.lock").read_text())
 locked = {f"{it['name']}@{it['version']}": it for it in lock["package"]}
@@ -29,3 +30,4 @@ for path in sys.argv[2:]:
     missing = linked - {f"{it['name']}-{it['version']}".encode() for it in sbom["components"]}
     assert not missing, missing
     assert '"proptest"' not in text
+finish("sbom")

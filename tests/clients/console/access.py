@@ -6,6 +6,7 @@ import threading
 import time
 
 from browser import *
+from harness import finish
 
 URL = "http://127.0.0.1:8554"
 LABEL = "<img src=x onerror=\"document.title='ran'\">"
@@ -115,7 +116,7 @@ def keep_to_the_keys_rights(page):
 
 
 def end_an_idle_session_on_tls(page):
-    shell("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -keyout tls.key -out tls.crt -subj /CN=console.test")
+    terminal("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -keyout tls.key -out tls.crt -subj /CN=console.test")
     tls = {"certificate": f"{WORK}/tls.crt", "key": f"{WORK}/tls.key"}
     write_region_file(console={"listen": "127.0.0.1:8443", "url": "https://console.test:8443", "tls": tls, "idle_seconds": 5})
     control = Control()
@@ -144,3 +145,4 @@ with chromium() as browser:
         see(page, "This link has expired")
     control.stop()
     end_an_idle_session_on_tls(page)
+finish("access")

@@ -10,7 +10,8 @@ from browser import WORK, chromium, expect, follow, new_page, press, review, see
 os.environ.update(WORK_DIR=str(WORK), NETWORK="127.0.4")
 from cyclonedx.schema import SchemaVersion  # noqa: E402
 from cyclonedx.validation.json import JsonStrictValidator  # noqa: E402
-from harness import STRONGROOM, USER_PIN, cli, refused, strongroom  # noqa: E402
+from harness import finish, refused, strongroom  # noqa: E402
+from harness.servers import STRONGROOM, USER_PIN, cli  # noqa: E402
 from key_uses import AUDITOR, UsedCluster  # noqa: E402
 
 
@@ -87,3 +88,4 @@ try:
         review(page, "keys-with-a-gap")
 finally:
     console.kill()
+finish("auditor")

@@ -9,6 +9,7 @@ import os
 import shutil
 from pathlib import Path
 
+from harness import IS_FULL, attempt, shell, strongroom
 from network import ip, leave_network
 from playwright.sync_api import expect, sync_playwright
 from region import *
@@ -16,7 +17,7 @@ from region import *
 WORK = Path(DIR, "work")
 REGION_FOLDER = Path(DIR, "region")
 PICTURES = os.environ.get("PICTURES")
-IS_LONG = bool(PICTURES) or os.environ.get("STRONGROOM_FULL") == "1"
+IS_LONG = bool(PICTURES) or IS_FULL
 LOOKS = list(itertools.product(["light", "dark"], [360, 1200]))
 NEXT_LOOK = itertools.cycle(LOOKS)
 
@@ -39,7 +40,7 @@ def chromium():
         assert not complaints, complaints
     finally:
         end_all()
-        subprocess.run([STRONGROOM, "down", "--dir", REGION_FOLDER], capture_output=True)
+        attempt("down", "--dir", REGION_FOLDER)
 
 
 def new_page(browser, **options):
@@ -83,16 +84,13 @@ def download(page, name):
     return path
 
 
-def shell(commands, typed="", **variables):
-    ran = subprocess.run(["bash", "-eo", "pipefail", "-c", commands], cwd=WORK, input=typed, env={**os.environ, **variables},
-                         capture_output=True, text=True, start_new_session=True)
-    assert ran.returncode == 0, (commands, ran.stdout, ran.stderr)
-    return ran.stdout
+def terminal(commands, typed="", **variables):
+    return shell(commands, cwd=WORK, input=typed, env=variables)
 
 
 def run_printed(page, words, typed="", **variables):
     """Runs the page's block of commands that has these words."""
-    return shell(page.locator(".commands pre", has_text=words).text_content(), typed, **variables)
+    return terminal(page.locator(".commands pre", has_text=words).text_content(), typed, **variables)
 
 
 def review(page, name):

@@ -6,6 +6,7 @@ The long form goes on with approvals and backups.
 import time
 
 from browser import *
+from harness import finish, wait_for
 
 PASSWORD = "a-test-password"
 ADMIN = {"STRONGROOM_CONFIG": str(WORK / "client.json"), "CLOUDHSM_ROLE": "admin", "CLOUDHSM_PIN": f"admin:{PASSWORD}"}
@@ -19,7 +20,7 @@ def enrolled_rack():
                               "--addresses", "127.0.0.20", "--fleet", f"{DIR}/fleet"], stdout=subprocess.PIPE)
     try:
         assert b"listens" in agent.stdout.readline()
-        shell("strongroom host token --dir ../rack | strongroom host add rack-1 --dir ../region")
+        terminal("strongroom host token --dir ../rack | strongroom host add rack-1 --dir ../region")
         yield
     finally:
         agent.kill()
@@ -56,7 +57,7 @@ def certify(page):
     run_printed(page, "openssl")
     page.get_by_label("Choose cluster.crt").set_input_files(WORK / "customerCA.key")
     field = page.get_by_label("Or paste cluster.crt")
-    until("the warning", lambda: "private key" in field.evaluate("field => field.validationMessage"))
+    wait_for("the warning", lambda: "private key" in field.evaluate("field => field.validationMessage"))
     assert field.input_value() == ""
     upload("customerCA.crt")
     expect(page.locator(".notice.bad")).to_contain_text("certificate")
@@ -72,7 +73,7 @@ def activate_and_sign(page):
     program, *lines = page.locator(".commands pre").all_text_contents()
     prompts = {"login": 1, "user": 2}
     typed = "".join(f"{line}\n" + f"{PASSWORD}\n" * prompts.get(line.split()[0], 0) for line in lines)
-    assert '"signature"' in shell(program, typed, STRONGROOM_CONFIG=ADMIN["STRONGROOM_CONFIG"])
+    assert '"signature"' in terminal(program, typed, STRONGROOM_CONFIG=ADMIN["STRONGROOM_CONFIG"])
     see(page, "Your cluster works")
     follow(page, "add HSMs")
     see(page, "Everything stops if one HSM fails")
@@ -98,7 +99,7 @@ def approve(page):
     see(page, "No HSM waits")
     [cluster] = client().describe_clusters()["Clusters"]
     until_hsms(client(), cluster["ClusterId"], 2)
-    shell("cloudhsm-cli cluster join-policy set --policy quorum --approvals 1", **ADMIN)
+    terminal("cloudhsm-cli cluster join-policy set --policy quorum --approvals 1", **ADMIN)
     add_hsm(page, ZONES[2], "0 of 1 approvals")
     run_printed(page, "join approve", **ADMIN)
     until_hsms(client(), cluster["ClusterId"], 3)
@@ -131,7 +132,7 @@ def delete(page, name):
 def copy_restore_and_delete(page):
     page.locator("a.row").first.click()
     press(page, "Copy the backup")
-    until("the copy", lambda: any(path.is_file() for path in WEST.rglob("*")))
+    wait_for("the copy", lambda: any(path.is_file() for path in WEST.rglob("*")))
     review(page, "backup")
     delete(page, "yes")
     see(page, "Nothing was deleted")
@@ -161,3 +162,4 @@ with chromium() as browser:
         for step in [create, compare, certify, activate_and_sign] + ([approve, drill, copy_restore_and_delete] if IS_LONG else []):
             step(page)
     control.stop()
+finish("first_start")

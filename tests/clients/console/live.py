@@ -6,14 +6,15 @@ import time
 
 from browser import *
 import messages
+from harness import finish, strongroom, wait_for
 
 SIGN = "crypto sign ecdsa --key-filter attr.label=load --hash-function sha256 --data aGVsbG8="
 
 
 @contextlib.contextmanager
 def signing():
-    shell("cloudhsm-cli key generate-asymmetric-pair ec --curve secp256r1 --public-label public --private-label load "
-          "--private-attributes sign=true")
+    terminal("cloudhsm-cli key generate-asymmetric-pair ec --curve secp256r1 --public-label public --private-label load "
+             "--private-attributes sign=true")
     login = 'echo login --username "${CLOUDHSM_PIN%%:*}" --role crypto-user; echo "${CLOUDHSM_PIN#*:}"'
     program = subprocess.Popen(["bash", "-c", f"({login}; while echo {SIGN}; do sleep 0.05; done) | cloudhsm-cli interactive"],
                                stdout=subprocess.DEVNULL, start_new_session=True)
@@ -30,10 +31,10 @@ def watch_load(page):
         expect(page.locator(".chart strong")).to_have_text([re.compile("^[0-9,]{2}"), re.compile("[µm]s$")])
     review(page, "cluster")
     # By keyboard: an update must not take the focus away.
-    until("a tile's focus", lambda: page.keyboard.press("Tab") or page.locator(".hsm:focus").count())
+    wait_for("a tile's focus", lambda: page.keyboard.press("Tab") or page.locator(".hsm:focus").count())
     chart = page.locator(".chart").first
     before = chart.inner_html()
-    until("an update", lambda: chart.inner_html() != before)
+    wait_for("an update", lambda: chart.inner_html() != before)
     page.keyboard.press("Enter")
     expect(page.locator("#doctor .badge.good")).to_have_text(["ports", "certificate chain", "clock", "version"])
     expect(page.locator("#log pre")).to_contain_text("INFO")
@@ -46,14 +47,14 @@ def read_audit(page):
     see(page, "Nothing is verified yet")
     run_printed(page, "audit export")
     page.get_by_label("Search").fill("cn_create_user")
-    until("the control plane's copy", lambda: press(page, "Search") or page.locator("summary.row").count())
+    wait_for("the control plane's copy", lambda: press(page, "Search") or page.locator("summary.row").count())
     assert set(page.locator("summary.row strong").all_text_contents()) == {"CN_CREATE_USER"}
     assert "CN_CREATE_USER" in download(page, "CSV").read_text()
-    shell("CLOUDHSM_PIN=$'forger\\n\\e[2J:wrong-password' cloudhsm-cli key list || true")
+    terminal("CLOUDHSM_PIN=$'forger\\n\\e[2J:wrong-password' cloudhsm-cli key list || true")
     page.get_by_label("Search").fill("forger")
     hsms = itertools.cycle(range(3))
     next_hsm = lambda: page.locator("select[name=hsm]").select_option(index=next(hsms)) and press(page, "Search")
-    until("the failed login", lambda: next_hsm() or page.locator("summary.row").count())
+    wait_for("the failed login", lambda: next_hsm() or page.locator("summary.row").count())
     _, row = download(page, "CSV").read_text().splitlines()
     assert "forger\\u000a\\u001b[2" in row, row
     expect(page.get_by_text("Verified up to record")).to_have_count(3)
@@ -85,7 +86,7 @@ def watch_failures(page):
     leader = page.locator(".hsm:has(.leader)").first.get_attribute("id")
     os.kill(processes.pop(leader), signal.SIGKILL)
     killed = time.monotonic()
-    until("the death", lambda: "Down" in page.locator(f"#{leader}").text_content())
+    wait_for("the death", lambda: "Down" in page.locator(f"#{leader}").text_content())
     print(f"the page showed the killed HSM after {time.monotonic() - killed:.2f} s")
     see(page, messages.ONE_MORE_FAILURE)
     review(page, "failure")
@@ -106,3 +107,4 @@ with chromium() as browser:
     page = sign_in(new_page(browser))
     for step in [watch_load, read_audit, read_without_scripts, watch_failures]:
         step(page)
+finish("live")

@@ -1,9 +1,9 @@
 """The manual of the Debian package $PACKAGE, read from its files without a network: search, copy buttons, dark mode, narrow windows."""
 
 import os
-import subprocess
 
 from browser import LOOKS, PICTURES, WORK, chromium, complaints, expect, new_page
+from harness import finish, run
 
 # What a reader types, and the page that must be among the first three results.
 SEARCHES = {"restore": "backups", "admin password": "people", "replace server": "routine", "exit codes": "scripts", "nginx": "openssl",
@@ -13,7 +13,7 @@ SEARCHES = {"restore": "backups", "admin password": "people", "replace server": 
 REVIEWED = ["README", "docs/README", "docs/manual/production", "docs/manual/start/concepts", "docs/manual/operate/backups",
             "docs/manual/operate/losses"]
 
-subprocess.run(["dpkg-deb", "--extract", os.environ["PACKAGE"], WORK], check=True)
+run("dpkg-deb", "--extract", os.environ["PACKAGE"], WORK)
 SITE = (WORK / "usr/share/doc/strongroom/html").as_uri()
 
 with chromium() as browser:
@@ -47,3 +47,4 @@ with chromium() as browser:
             assert is_dark == (scheme == "dark") and overflow == 0, (name, scheme, width, overflow)
             if PICTURES:
                 page.screenshot(path=f"{PICTURES}/site-{name.replace('/', '-')}-{scheme}-{width}.png")
+finish("manual_site")

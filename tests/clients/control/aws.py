@@ -13,7 +13,7 @@ from region import KEYS, LISTEN, REGION
 MODELS = create_clidriver().session.get_component("data_loader")
 
 
-def run(line, user="admin", listen=LISTEN, region=REGION, s3=None):
+def run_aws(line, user="admin", listen=LISTEN, region=REGION, s3=None):
     """Returns its exit code, output and error text."""
     key, secret, _, _ = KEYS[user]
     os.environ.update(

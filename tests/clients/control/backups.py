@@ -3,6 +3,7 @@ control planes that end at every step of that."""
 
 import sys
 
+from harness import finish, run, strongroom, wait_for
 from region import *
 import messages
 
@@ -14,10 +15,9 @@ CLUSTERS = os.path.join(DIR, "region/control/clusters")
 def aws(line):
     """AWS's own CLI."""
     key, secret, _, _ = KEYS["admin"]
-    environment = {**os.environ, "AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret, "AWS_DEFAULT_REGION": REGION}
+    environment = {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret, "AWS_DEFAULT_REGION": REGION}
     program = os.path.join(os.path.dirname(sys.executable), "aws")
-    words = [program, "cloudhsmv2", *line.split(), "--endpoint-url", f"http://{LISTEN}"]
-    return json.loads(subprocess.run(words, env=environment, check=True, stdout=subprocess.PIPE).stdout)
+    return json.loads(run(program, "cloudhsmv2", *line.split(), "--endpoint-url", f"http://{LISTEN}", env=environment))
 
 
 control = Control()
@@ -60,7 +60,7 @@ try:
             api.delete_hsm(ClusterId=new, HsmId=hsms[0]["HsmId"])
             until_hsms(api, new, 0)
             api.delete_cluster(ClusterId=new)
-            until("its end", lambda: describe(api, new) is None)
+            wait_for("its end", lambda: describe(api, new) is None)
             new = api.create_cluster(
                 HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS, SourceBackupId=backup)["Cluster"]["ClusterId"]
             until_state(api, new, "ACTIVE")
@@ -84,4 +84,4 @@ try:
 finally:
     control.kill()
     end_all()
-print("backups: done")
+finish("backups")

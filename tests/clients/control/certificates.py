@@ -10,7 +10,8 @@ from pathlib import Path
 
 import forms
 import region
-from region import ZONES, openssl, run_tool, until
+from harness import finish, wait_for
+from region import ZONES, openssl, run_tool
 
 os.chdir(region.DIR)
 YEAR = 365 * 86400
@@ -71,8 +72,8 @@ try:
     region.until_state(api, cluster, "ACTIVE")
 
     # customerCA expires: everybody warns, and nothing stops.
-    until("customerCA's end", lambda: seconds_left() == [0])
-    until("the warning", lambda: "customerCA's certificate expired" in status().stdout)
+    wait_for("customerCA's end", lambda: seconds_left() == [0])
+    wait_for("the warning", lambda: "customerCA's certificate expired" in status().stdout)
     assert status().returncode == 0
     has(status().stdout, "the cluster's certificate expires", "strongroom renew")
     has(chain(), "warn customerCA's certificate expired", "the cluster's certificate expires")
@@ -88,12 +89,12 @@ try:
         return run_tool("cloudhsm-cli", "cluster", "certificate", "install", "--path", "short.crt",
                         pin="admin:admin-password", role="admin").returncode == 0
 
-    until("a short certificate", install_a_short_one)
-    until("its end", lambda: status().stdout.count("clients refuse") == 2)
+    wait_for("a short certificate", install_a_short_one)
+    wait_for("its end", lambda: status().stdout.count("clients refuse") == 2)
     has(chain(), "FAIL", "the cluster's certificate expired")
     has(run_tool("cloudhsm-cli", "user", "list").stdout, "strongroom renew")
     api.create_hsm(ClusterId=cluster, AvailabilityZone=ZONES[2])
-    until("the reason", lambda: "strongroom renew" in str(region.describe(api, cluster)["Hsms"]))
+    wait_for("the reason", lambda: "strongroom renew" in str(region.describe(api, cluster)["Hsms"]))
     backup = subprocess.Popen([region.STRONGROOM, "backup", "create", "--dir", "region"], stderr=subprocess.PIPE)
     has(backup.stderr.readline().decode(), "the backup is waiting for hsm-", "has expired")
 
@@ -110,17 +111,17 @@ try:
     assert code == 0 and said.count("renewed until") == 3, said
     region.until_hsms(api, cluster, 3)
     assert backup.wait() == 0
-    until("clients' trust", lambda: chain().startswith("ok"))
+    wait_for("clients' trust", lambda: chain().startswith("ok"))
     assert region.keys() == ["one"] and "expire" not in status().stdout
     assert (region.hsm_processes(), os.stat("customerCA.crt").st_mode) == (processes, mode)
     openssl("verify -check_ss_sig -CAfile customerCA.crt cluster.crt")
-    until("the metric", lambda: min(seconds_left()) > 10 * YEAR)
+    wait_for("the metric", lambda: min(seconds_left()) > 10 * YEAR)
 
     # With the key elsewhere, as the manual has it.
     openssl("x509 -in customerCA.crt -signkey customerCA.key -days 7000 -out renewed.crt")
     openssl("x509 -req -in cluster.csr -CA renewed.crt -CAkey customerCA.key -days 7000 -out cluster.crt")
     assert renew("--certificate", "renewed.crt", "cluster.crt")[1].count("renewed until") == 3
-    until("the API's copy", lambda: region.describe(api, cluster)["Certificates"]["ClusterCertificate"]
+    wait_for("the API's copy", lambda: region.describe(api, cluster)["Certificates"]["ClusterCertificate"]
           == Path("cluster.crt").read_text())
     for form, content in forms.pem(Path("customerCA.key").read_text()).items():
         Path("saved.key").write_bytes(content)
@@ -134,12 +135,12 @@ try:
     # The certificates that admit clients and new HSMs.
     for name, text in region.enrolled_host("customerCA").items():
         Path("region/control/clusters", cluster, name).write_text(text)
-    until("the join certificate's metric", lambda: max(seconds_left()) <= 30 * 86400)
+    wait_for("the join certificate's metric", lambda: max(seconds_left()) <= 30 * 86400)
     openssl("req -x509 -key other.key -subj /CN=clients -days 9 -out clients.crt")
     openssl("x509 -req -in host.csr -CA clients.crt -CAkey other.key -days 5 -out client.crt")
     region.tool("cloudhsm-cli", "cluster", "mtls", "register-trust-anchor", "--path", "clients.crt",
                 pin="admin:admin-password", role="admin")
-    until("the anchor's metric", lambda: max(seconds_left()) <= 9 * 86400)
+    wait_for("the anchor's metric", lambda: max(seconds_left()) <= 9 * 86400)
     region.tool("configure-cli", "--client-cert-hsm-tls-file", "client.crt", "--client-key-hsm-tls-file", "host.key")
     expiring = ['trust anchor "clients" expires', 'certificate "host-1" expires', '"Strongroom join key" expires']
     has(status().stdout, *expiring)
@@ -147,4 +148,4 @@ try:
 finally:
     control.kill()
     region.end_all()
-print("certificates: done")
+finish("certificates")

@@ -1,6 +1,7 @@
 """All 18 operations and each declared error, through AWS's CLI."""
 
-from aws import run
+from aws import run_aws
+from harness import finish, wait_for
 from region import *
 
 WEST = "us-west-2"
@@ -13,14 +14,14 @@ done = set()
 
 
 def aws(line):
-    status, output, words = run(f"cloudhsmv2 {line}")
+    status, output, words = run_aws(f"cloudhsmv2 {line}")
     assert status == 0, (line, words)
     done.add(line.split()[0])
     return json.loads(output) if output else {}
 
 
 def refused(code, line, user="admin"):
-    status, _, words = run(f"cloudhsmv2 {line}", user)
+    status, _, words = run_aws(f"cloudhsmv2 {line}", user)
     operation = "".join(word.capitalize() for word in line.split()[0].split("-"))
     expected = f"An error occurred ({code}) when calling the {operation} operation"
     assert status in (254, 255) and expected in words, (line, status, words)
@@ -95,11 +96,11 @@ try:
             until_hsms(api, cluster, 0)
         if name not in done:
             aws(f"{name} {options}")
-    until("its end", lambda: describe(api, cluster) is None)
+    wait_for("its end", lambda: describe(api, cluster) is None)
     operations = {name.replace("_", "-") for name in api.meta.method_to_api_mapping}
     assert done == operations and len(done) == 18, operations - done
     control.stop()
 finally:
     control.kill()
     end_all()
-print("cli: all 18")
+finish("cli")

@@ -2,14 +2,11 @@
 
 import json
 import os
-import sys
 from pathlib import Path
 
 import region
+from harness import case, finish
 from region import DIR, ZONES, keys, make_key, run_tool, tool, until_hsms
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish
 
 CONFIG = Path(DIR, "client.json")
 

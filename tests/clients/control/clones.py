@@ -1,10 +1,10 @@
 """Keys and users go from a cluster to one that was restored from its backup, by `key replicate` and
 `user replicate`, as AWS's users have them."""
 
+from harness import finish, wait_for
 from region import *
 
 from approvals import Approvers, ask
-from polling import poll
 
 write_region_file(backups={"fleet": os.path.join(DIR, "fleet")})
 os.environ.update(AWS_ACCESS_KEY_ID=KEYS["admin"][0], AWS_SECRET_ACCESS_KEY=KEYS["admin"][1])
@@ -12,7 +12,7 @@ ADMIN = ("admin:admin-password", "admin")
 ALICE = ("alice:alice-password", "crypto-user")
 
 
-def run(cluster, *words, who=ALICE):
+def cli(cluster, *words, who=ALICE):
     """A command on one of the clusters: the data of its answer."""
     said = json.loads(tool("cloudhsm-cli", *words, "--cluster-id", cluster, pin=who[0], role=who[1]))
     return said["data"]
@@ -29,10 +29,10 @@ def replicate(*words, who):
 def replicate_under_quorum(session):
     """With a `user` quorum of 2 in both clusters, an admin needs a token of each."""
     admins, approvers = ["second", "admin"], Approvers(DIR)
-    run(old, "user", "create", "--username", "late", "--role", "crypto-user", "--password", "late-password", who=ADMIN)
-    run(old, "key", "generate-symmetric", "aes", "--label", "late", "--key-length-bytes", "32", who=zoe)
+    cli(old, "user", "create", "--username", "late", "--role", "crypto-user", "--password", "late-password", who=ADMIN)
+    cli(old, "key", "generate-symmetric", "aes", "--label", "late", "--key-length-bytes", "32", who=zoe)
     for cluster in [old, new]:
-        run(cluster, "user", "create", "--username", "second", "--role", "admin", "--password", "admin-password", who=ADMIN)
+        cli(cluster, "user", "create", "--username", "second", "--role", "admin", "--password", "admin-password", who=ADMIN)
         for name in admins:
             ask(session, f"login --username {name} --role admin --password admin-password --cluster-id {cluster}")
             approvers.register(session, name, options=f"--cluster-id {cluster}")
@@ -49,14 +49,14 @@ def replicate_under_quorum(session):
 
 def replicate_on_request(session, approvers, admins):
     """The command files a request in each cluster, and waits for both."""
-    run(old, "key", "generate-symmetric", "aes", "--label", "asked", "--key-length-bytes", "32", who=zoe)
+    cli(old, "key", "generate-symmetric", "aes", "--label", "asked", "--key-length-bytes", "32", who=zoe)
     print(f"key replicate --filter attr.label=asked --source-cluster-id {old} --destination-cluster-id {new} --request move --wait",
           file=session.stdin, flush=True)
     for cluster, words in [(old, "EXPORTS secret key"), (new, "takes in keys")]:
-        [request] = poll(lambda: run(cluster, "quorum", "request", "list", who=ADMIN)["requests"], 60)
+        [request] = wait_for("a request", lambda: cli(cluster, "quorum", "request", "list", who=ADMIN)["requests"])
         assert words in request["action"], request
         for name in admins:
-            run(cluster, "quorum", "request", "approve", str(request["id"]), "--sign-with", str(approvers.key(name)),
+            cli(cluster, "quorum", "request", "approve", str(request["id"]), "--sign-with", str(approvers.key(name)),
                 "--expect", request["hash"], who=(f"{name}:admin-password", "admin"))
     assert ask(session, "")["key"]["attributes"]["label"] == "asked"
 
@@ -64,13 +64,7 @@ def replicate_on_request(session, approvers, admins):
 control = Control()
 try:
     api = client()
-    old = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS)["Cluster"]["ClusterId"]
-    until_state(api, old, "UNINITIALIZED")
-    api.create_hsm(ClusterId=old, AvailabilityZone=ZONES[0])
-    hsms = until_hsms(api, old, 1)
-    api.initialize_cluster(ClusterId=old, **owner_signs(describe(api, old)["Certificates"]["ClusterCsr"]))
-    until_state(api, old, "INITIALIZED")
-    activate(hsms)
+    old = begin_cluster(api)
     backup = until_backups(api, old, 1)[0]["BackupId"]
     new = api.create_cluster(
         HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS, SourceBackupId=backup)["Cluster"]["ClusterId"]
@@ -85,7 +79,7 @@ try:
     assert wrong.returncode != 0 and f"belongs to {new}" in wrong.stdout + wrong.stderr, wrong
 
     # A user who came after the backup, with her password; then her keys, one of which never leaves.
-    run(old, "user", "create", "--username", "zoe", "--role", "crypto-user", "--password", "zoe-password", who=ADMIN)
+    cli(old, "user", "create", "--username", "zoe", "--role", "crypto-user", "--password", "zoe-password", who=ADMIN)
     moved = replicate("user", "replicate", "--username", "zoe", "--role", "crypto-user", who=ADMIN)
     assert moved["message"] == "Successfully replicated user", moved
     assert moved["user"] == {
@@ -93,19 +87,19 @@ try:
         "cluster-coverage": "full"}, moved
     zoe = ("zoe:zoe-password", "crypto-user")
     data = ["--hash-function", "sha256", "--data", "YWJj"]
-    run(old, "key", "generate-asymmetric-pair", "ec", "--curve", "prime256v1", "--public-label", "public",
+    cli(old, "key", "generate-asymmetric-pair", "ec", "--curve", "prime256v1", "--public-label", "public",
         "--private-label", "private", "--public-attributes", "verify=true",
         "--private-attributes", "sign=true", "extractable=false", who=zoe)
     for label in ["private", "public"]:
         moved = replicate("key", "replicate", "--filter", f"attr.label={label}", who=zoe)
         assert moved["message"] == "Successfully replicated key", moved
-        here = run(old, "key", "list", "--verbose", "--filter", f"attr.label={label}", who=zoe)["matched_keys"][0]
+        here = cli(old, "key", "list", "--verbose", "--filter", f"attr.label={label}", who=zoe)["matched_keys"][0]
         assert moved["key"]["attributes"] == here["attributes"], (moved, here)
         assert moved["key"]["key-info"] == here["key-info"], (moved, here)
     # Each cluster verifies the other's signatures.
     for signer, verifier in [(old, new), (new, old)]:
-        signed = run(signer, "crypto", "sign", "ecdsa", "--key-filter", "attr.label=private", *data, who=zoe)
-        run(verifier, "crypto", "verify", "ecdsa", "--key-filter", "attr.label=public", *data,
+        signed = cli(signer, "crypto", "sign", "ecdsa", "--key-filter", "attr.label=private", *data, who=zoe)
+        cli(verifier, "crypto", "verify", "ecdsa", "--key-filter", "attr.label=public", *data,
             "--signature", signed["signature"], who=zoe)
     with subprocess.Popen([STRONGROOM, "cloudhsm-cli", "interactive", "--cluster-id", old], text=True,
                           env={**os.environ, "STRONGROOM_CONFIG": os.path.join(DIR, "client.json")},
@@ -119,4 +113,4 @@ try:
 finally:
     control.kill()
     end_all()
-print("clones: done")
+finish("clones")

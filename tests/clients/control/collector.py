@@ -6,6 +6,7 @@ Environment, beside that of region.py: OTLP, a Python with the protocol's messag
 import http.server
 import threading
 
+from harness import finish, run, wait_for
 from region import *
 
 PARSE = """
@@ -50,17 +51,16 @@ try:
     until_state(api, cluster, "UNINITIALIZED")
     api.create_hsm(ClusterId=cluster, AvailabilityZone=ZONES[0])
     hsm, = until_hsms(api, cluster, 1)
-    told = until("what is measured", lambda: [each for each in arrived if "cpu_seconds" in each[3]])
+    told = wait_for("what is measured", lambda: [each for each in arrived if "cpu_seconds" in each[3]])
     path, kind, tenant, body = told[0]
     assert (path, kind, tenant) == ("/v1/metrics", "application/json", "payments"), told[0][:3]
-    lines = subprocess.run([os.environ["OTLP"], "-c", PARSE], input=body, check=True, capture_output=True,
-                           text=True).stdout.splitlines()
+    lines = run(os.environ["OTLP"], "-c", PARSE, input=body).splitlines()
     assert f"{hsm['HsmId']} strongroom.hsm.up gauge 1.0" in lines, lines
     assert any(line.split()[1:3] == ["strongroom.hsm.cpu_seconds", "sum"] for line in lines), lines
     assert any(line.split()[1:3] == ["strongroom.hsm.request.duration", "histogram"] for line in lines), lines
-    until("the collector's complaint", lambda: 'rejected 3 data points (partialSuccess): "too old"' in logged())
+    wait_for("the collector's complaint", lambda: 'rejected 3 data points (partialSuccess): "too old"' in logged())
     control.stop()
 finally:
     control.kill()
     end_all()
-print("collector: done")
+finish("collector")

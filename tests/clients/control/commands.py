@@ -1,17 +1,14 @@
 """The operator's commands work on the folder of `strongroom control` as on that of `up`, and agree with the API."""
 
+from harness import attempt, finish, run, strongroom, wait_for
 from region import *
 import messages
 
 SERVICE, UP = os.path.join(DIR, "region"), os.path.join(DIR, "up")
 
 
-def attempt(folder, *words):
-    return subprocess.run([STRONGROOM, *words, "--dir", folder], capture_output=True, text=True)
-
-
 def status(folder, is_well=True):
-    ran = attempt(folder, "status", "--json")
+    ran = attempt("status", "--json", "--dir", folder)
     assert (ran.returncode == 0) == is_well, ran
     return json.loads(ran.stdout)
 
@@ -32,9 +29,8 @@ def service():
     control = Control()
     assert status(SERVICE)["api"] == {"endpoint": f"http://{LISTEN}", "running": True}
     assert client_of(SERVICE, "sts").get_caller_identity()["Account"] == "111122223333"
-    subprocess.run(["sh", "-c", 'eval "$("$0" env --dir "$1")"; test -z "$AWS_SESSION_TOKEN"', STRONGROOM, SERVICE],
-                   env={**os.environ, "AWS_SESSION_TOKEN": "of-another-key"}, check=True)
-    assert "no cluster yet" in attempt(SERVICE, "backup", "create").stderr
+    run("sh", "-c", 'eval "$("$0" env --dir "$1")"; test -z "$AWS_SESSION_TOKEN"', STRONGROOM, SERVICE, env={"AWS_SESSION_TOKEN": "of-another-key"})
+    assert "no cluster yet" in attempt("backup", "create", "--dir", SERVICE).stderr
 
     # A cluster of the second account, with one HSM and then three.
     api = client("other")
@@ -52,15 +48,15 @@ def service():
     strongroom("down", "--dir", SERVICE)
     assert control.process.wait() == 0 and not hsm_processes()
     assert not status(SERVICE, is_well=False)["api"]["running"]
-    assert "`strongroom control`" in attempt(SERVICE, "backup", "create").stderr
+    assert "`strongroom control`" in attempt("backup", "create", "--dir", SERVICE).stderr
     control = Control()
     until_hsms(api, cluster, 3)
-    until("a leader", lambda: status(SERVICE)["clusters"][0]["leader"])
+    wait_for("a leader", lambda: status(SERVICE)["clusters"][0]["leader"])
     assert keys() == ["one"]
 
     # The control plane replaces an HSM that has destroyed its secrets.
     def until_replaced(*lost):
-        until("successors", lambda: not set(lost) & set(states(api, cluster)))
+        wait_for("successors", lambda: not set(lost) & set(states(api, cluster)))
         tool("configure-cli", "-a", until_hsms(api, cluster, 3)[0]["EniIp"])
 
     *_, lost = states(api, cluster)
@@ -72,8 +68,8 @@ def service():
     for hsm in (lost := list(hsm_processes())[1:]):
         strongroom("zeroise", hsm, "--dir", SERVICE)
     Control()
-    until("their loss", lambda: list(states(api, cluster).values()).count("ACTIVE") < 2)
-    until("a statement", lambda: attempt(SERVICE, "recover").returncode == 0)
+    wait_for("their loss", lambda: list(states(api, cluster).values()).count("ACTIVE") < 2)
+    wait_for("a statement", lambda: attempt("recover", "--dir", SERVICE).returncode == 0)
     said = strongroom("recover", "--sign-with", os.path.join(DIR, "customerCA.key"), "--dir", SERVICE)
     assert "continues with 1 of" in said and "The control plane" in said, said
     until_replaced(*lost)
@@ -87,7 +83,7 @@ def service():
     assert len(others) == 2 and old not in [last, *others]
     for hsm in others:
         strongroom("leave", hsm, "--dir", SERVICE)
-    assert "only HSM" in attempt(SERVICE, "leave", last).stderr
+    assert "only HSM" in attempt("leave", last, "--dir", SERVICE).stderr
 
     # The last HSM is parked, which is no failure.
     api.delete_hsm(ClusterId=cluster, HsmId=last)
@@ -97,8 +93,8 @@ def service():
     until_hsms(api, cluster, 1)
     assert len(status(SERVICE)["clusters"][0]["hsms"]) == 1
     client().create_cluster(HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS[:1])
-    until("two clusters", lambda: len(status(SERVICE)["clusters"]) == 2)
-    assert "several clusters" in attempt(SERVICE, "backup", "create").stderr
+    wait_for("two clusters", lambda: len(status(SERVICE)["clusters"]) == 2)
+    assert "several clusters" in attempt("backup", "create", "--dir", SERVICE).stderr
     strongroom("backup", "create", cluster, "--dir", SERVICE)
 
 
@@ -109,7 +105,7 @@ def up():
         cluster, hsm = shown["cluster-id"], shown["hsms"][-1]
         until_hsms(api, cluster, count)
         os.kill(hsm["process-id"], signal.SIGKILL)
-        until("DEGRADED", lambda: states(api, cluster)[hsm["hsm-id"]] == "DEGRADED")
+        wait_for("DEGRADED", lambda: states(api, cluster)[hsm["hsm-id"]] == "DEGRADED")
         assert not status(UP, is_well=False)["hsms"][-1]["running"]
     strongroom("up", "--dir", UP)
     until_hsms(api, cluster, 3)
@@ -137,10 +133,10 @@ try:
         try:
             test()
         finally:
-            stopped = attempt(folder, "down")
+            stopped = attempt("down", "--dir", folder)
         assert stopped.returncode == 0 and not hsm_processes(), stopped
     os.rename(UP, UP + "-moved")
     assert "AWS_ACCESS_KEY_ID" in strongroom("env", "--dir", UP + "-moved")
 finally:
     end_all()
-print("commands: done")
+finish("commands")

@@ -1,6 +1,7 @@
 """A backup's way into another region, with control planes that end at every step of it; and backups that were
 changed on their way, which an HSM refuses before it has begun."""
 
+from harness import finish, wait_for
 from region import *
 
 EAST, WEST = "sr-east-1", "sr-west-1"
@@ -72,13 +73,13 @@ try:
         print("ended at", point, flush=True)
     control = Control(site="east")
     arrivals = os.path.join(SHELVES["west"], "arrivals")
-    until("the copy again", lambda: any(name.endswith(".json") for name in os.listdir(arrivals)))
+    wait_for("the copy again", lambda: any(name.endswith(".json") for name in os.listdir(arrivals)))
     control.stop()
     control = Control(**ON_WEST)
     west = client(region=WEST, listen=ON_WEST["listen"])
-    copy, = until("the copy", lambda: west.describe_backups(Filters={"states": ["READY"]})["Backups"])
+    copy, = wait_for("the copy", lambda: west.describe_backups(Filters={"states": ["READY"]})["Backups"])
     assert copy["SourceBackup"] == ids[0] and copy["SourceRegion"] == EAST and copy["SourceCluster"] == cluster
-    until("the end of the letter", lambda: os.listdir(arrivals) == [])
+    wait_for("the end of the letter", lambda: os.listdir(arrivals) == [])
     assert len(west.describe_backups()["Backups"]) == 1
     assert set(os.listdir(SHELVES["west"])) - {"records"} == {"arrivals", copy["BackupId"]}
 
@@ -95,7 +96,7 @@ try:
             out.write(data)
         if hsm is None:
             hsm = west.create_hsm(ClusterId=new, AvailabilityZone=WEST + "a")["Hsm"]["HsmId"]
-        found = until(what, lambda: [
+        found = wait_for(what, lambda: [
             hsm for hsm in describe(west, new)["Hsms"] if words in hsm.get("StateMessage", "")])
         assert found[0]["State"] == "CREATE_IN_PROGRESS", found
         print("refused, as", what, flush=True)
@@ -109,4 +110,4 @@ try:
 finally:
     control.kill()
     end_all()
-print("copies: done")
+finish("copies")

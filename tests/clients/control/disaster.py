@@ -6,6 +6,7 @@ import threading
 
 import forms
 import time
+from harness import finish, strongroom, wait_for
 from region import *
 
 COUNT = int(os.environ["KEYS"])
@@ -18,11 +19,8 @@ OAEP = "-pkeyopt rsa_padding_mode:oaep -pkeyopt rsa_oaep_md:sha256"
 
 def lines(*commands):
     """Commands of one interactive session of alice's."""
-    environment = {**os.environ, "STRONGROOM_CONFIG": os.path.join(DIR, "client.json"),
-                   "CLOUDHSM_PIN": "alice:alice-password", "CLOUDHSM_ROLE": "crypto-user"}
     login = "login --username alice --role crypto-user --password alice-password"
-    ran = subprocess.run([STRONGROOM, "cloudhsm-cli", "interactive"], env=environment, capture_output=True,
-                         text=True, input="\n".join([login, *commands, "quit", ""]))
+    ran = run_tool("cloudhsm-cli", "interactive", pin="alice:alice-password", input="\n".join([login, *commands, "quit", ""]))
     assert ran.returncode == 0 and '"error_code": 1' not in ran.stdout, (ran.stdout[-2000:], ran.stderr)
 
 
@@ -81,7 +79,7 @@ try:
     backup = until_backups(east, old, count + 1)[0]["BackupId"]
     east.copy_backup_to_region(DestinationRegion="sr-west-1", BackupId=backup)
     arrivals = os.path.join(DIR, "west/backups/arrivals")
-    until("the copy", lambda: os.path.exists(arrivals) and any(name.endswith("json") for name in os.listdir(arrivals)))
+    wait_for("the copy", lambda: os.path.exists(arrivals) and any(name.endswith("json") for name in os.listdir(arrivals)))
 
     # The first site is gone.
     control.kill()
@@ -91,14 +89,14 @@ try:
     began = time.monotonic()
     control = Control(site="west", listen=WEST)
     west = client(listen=WEST, region="sr-west-1")
-    arrived = until("the backup", lambda: west.describe_backups(Filters={"sourceBackupIds": [backup]})["Backups"])[0]
+    arrived = wait_for("the backup", lambda: west.describe_backups(Filters={"sourceBackupIds": [backup]})["Backups"])[0]
     assert arrived["SourceRegion"] == "sr-east-1" and arrived["SourceCluster"] == old
     new = west.create_cluster(
         HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS, SourceBackupId=arrived["BackupId"])["Cluster"]["ClusterId"]
     until_state(west, new, "ACTIVE")
     west.create_hsm(ClusterId=new, AvailabilityZone="sr-west-1a")
     needed = "it needs the shares of 2 of its security domain's 3 key holders"
-    until("its word", lambda: needed in describe(west, new)["Hsms"][0].get("StateMessage", ""))
+    wait_for("its word", lambda: needed in describe(west, new)["Hsms"][0].get("StateMessage", ""))
 
     # The shares stand in the backup, sealed to their holders. Each decrypts theirs, and seals it to the new HSM.
     cluster = os.path.join(DIR, "west/control/clusters", new)
@@ -140,4 +138,4 @@ finally:
     if control:
         control.kill()
     end_all()
-print("disaster: done")
+finish("disaster")

@@ -1,10 +1,11 @@
 """`strongroom doctor`: each fault is made for real, and the doctor names that one and no other."""
 
-import ctypes
 import socket
 import ssl
 import threading
 
+from harness import attempt, finish, run, wait_for
+from network import ip, leave_network
 from region import *
 
 PARTS = ["configuration", "name resolution", "ports", "security group", "certificate chain", "clock", "version",
@@ -22,9 +23,8 @@ def doctor(*words, cluster={}, **variables):
     changed = os.path.join(DIR, "changed.json")
     with open(changed, "w") as out:
         json.dump(config, out)
-    environment = {**os.environ, "STRONGROOM_CONFIG": changed, "CLOUDHSM_ROLE": "crypto-user",
-                   "CLOUDHSM_PIN": "alice:alice-password", **variables}
-    ran = subprocess.run([STRONGROOM, "doctor", "--json", *words], env=environment, capture_output=True, text=True)
+    env = {"STRONGROOM_CONFIG": changed, "CLOUDHSM_ROLE": "crypto-user", "CLOUDHSM_PIN": "alice:alice-password", **variables}
+    ran = attempt("doctor", "--json", *words, env=env)
     parts = json.loads(ran.stdout)
     assert [part["part"] for part in parts] == PARTS, parts
     assert (ran.returncode == 0) == all(part["verdict"] != "FAIL" for part in parts), (ran.returncode, parts)
@@ -39,10 +39,6 @@ def fails(part, reason, *words, **changes):
     assert sum(other["verdict"] == "FAIL" for other in parts) == 1, parts
 
 
-def nft(rule):
-    subprocess.run(["nft", rule], check=True)
-
-
 def security_group(networks):
     tool("cloudhsm-cli", "cluster", "security-group", "set", "--networks", networks,
          pin="admin:admin-password", role="admin")
@@ -50,8 +46,7 @@ def security_group(networks):
 
 def call_from(address):
     """The address that this machine has for others from now on."""
-    subprocess.run(["ip", "route", "change", "table", "local", "local", "127.0.0.0/8", "dev", "lo", "proto", "kernel",
-                    "scope", "host", "src", address], check=True)
+    ip(f"route change table local local 127.0.0.0/8 dev lo proto kernel scope host src {address}")
 
 
 def servers(name):
@@ -96,23 +91,17 @@ def newer_hsm():
 
 
 # A network namespace with a firewall, for everything started from here on.
-CLONE_NEWNET = 0x40000000
-assert ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
-subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-nft("add table inet test")
-nft("add chain inet test input { type filter hook input priority 0; }")
+leave_network()
+ip("link set lo up")
+run("nft", "add table inet test")
+run("nft", "add chain inet test input { type filter hook input priority 0; }")
 
 write_region_file()
 control = Control()
 try:
     api = client()
-    made = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS)["Cluster"]["ClusterId"]
-    until_state(api, made, "UNINITIALIZED")
-    api.create_hsm(ClusterId=made, AvailabilityZone=ZONES[0])
+    made = begin_cluster(api)
     hsms = until_hsms(api, made, 1)
-    api.initialize_cluster(ClusterId=made, **owner_signs(describe(api, made)["Certificates"]["ClusterCsr"]))
-    until_state(api, made, "INITIALIZED")
-    activate(hsms)
     make_key("one")
     alone = doctor()[-1]
     assert alone["verdict"] == "warn" and "one HSM only" in alone["what"], alone
@@ -123,9 +112,9 @@ try:
 
     fails("name resolution", "hsm.invalid", cluster=servers("hsm.invalid"))
     fails("ports", "127.0.0.9 port 2223: nothing listens", cluster=servers("127.0.0.9"))
-    nft("add rule inet test input tcp dport 2223-2225 drop")
+    run("nft", "add rule inet test input tcp dport 2223-2225 drop")
     fails("security group", "port 2223")
-    nft("flush chain inet test input")
+    run("nft", "flush chain inet test input")
     security_group("127.0.0.1")
     call_from("127.0.0.9")
     fails("security group", "connection rejected from 127.0.0.9")
@@ -146,9 +135,9 @@ try:
     control.kill()
     os.kill(hsm_processes()[hsms[0]["HsmId"]], signal.SIGKILL)
     left = servers(second["EniIp"])
-    until("the end of the majority", lambda: doctor(cluster=left)[-1]["verdict"] == "FAIL")
+    wait_for("the end of the majority", lambda: doctor(cluster=left)[-1]["verdict"] == "FAIL")
     fails("key availability", "cut off from most of the cluster's 2", cluster=left)
 finally:
     control.kill()
     end_all()
-print("doctor: done")
+finish("doctor")

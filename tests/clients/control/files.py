@@ -14,6 +14,7 @@ from pathlib import Path
 import forms
 import region
 from botocore.exceptions import ClientError
+from harness import attempt, finish, run, strongroom, wait_for
 from region import STRONGROOM, openssl
 
 os.chdir(region.DIR)
@@ -22,20 +23,19 @@ ADMIN = {"CLOUDHSM_ROLE": "admin", "CLOUDHSM_PIN": "admin:test-password"}
 variables = {}
 
 
-def run(line, typed=None, **more):
+def output(line, typed=None, **more):
     """All that a command prints."""
-    return subprocess.run([STRONGROOM, *line.split()], env={**os.environ, **variables, **more}, input=typed,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+    return attempt(*line.split(), env={**variables, **more}, input=typed, stderr=subprocess.STDOUT).stdout
 
 
 def cli(line, **more):
-    answer = json.loads(run(f"cloudhsm-cli {line}", **more))
+    answer = json.loads(output(f"cloudhsm-cli {line}", **more))
     assert answer["error_code"] == 0, (line, answer)
     return answer["data"]
 
 
 def kmu(line):
-    return run("key_mgmt_util", f"loginHSM -u CU -s crypto_user -p test-password\n{line}\nexit\n")
+    return output("key_mgmt_util", f"loginHSM -u CU -s crypto_user -p test-password\n{line}\nexit\n")
 
 
 def read(name):
@@ -59,7 +59,7 @@ def one_session(session, line, saved, expected):
 
 
 def as_user(lines, login="crypto_user --role crypto-user"):
-    return run("cloudhsm-cli interactive", f"login --username {login}\ntest-password\n{lines}\nquit\n")
+    return output("cloudhsm-cli interactive", f"login --username {login}\ntest-password\n{lines}\nquit\n")
 
 
 def as_admin(lines):
@@ -92,7 +92,7 @@ def commands():
         (as_user, "key unwrap aes-no-pad --filter attr.label=wrapper --key-type-class aes --label back "
                   "--data-path {}", bare, '"label": "back"'),
         (as_admin, "cluster certificate install --path {}", forms.pem(read("own.crt")), "certificate installed"),
-        (lambda lines: run("cloudhsm_mgmt_util", f"loginHSM CO admin test-password\n{lines}\nquit\n"), "approveToken {}",
+        (lambda lines: output("cloudhsm_mgmt_util", f"loginHSM CO admin test-password\n{lines}\nquit\n"), "approveToken {}",
          forms.text("Token File Path = wrapped;\nApprover Name = admin;\nApproval File = bare;\n"), "1 approvals"),
         (kmu, "importPubKey -l in -f {}", forms.pem(read("rsa.pub")), "Public Key Handle"),
         *[(kmu, f"importPrivateKey -l in -w {aes} -f {{}}", forms.pem(read(key)), "Private Key Unwrapped")
@@ -147,35 +147,34 @@ def second_factors():
 
 def configurations():
     def users():
-        return run("cloudhsm-cli user list")
+        return output("cloudhsm-cli user list")
 
     def signed_by_uri():
         uri = "pkcs11:object=by-uri;type=private?pin-source=pin"
         providers = ["-provider-path", Path(STRONGROOM).parent, "-provider", "default", "-provider", "cloudhsm"]
-        return subprocess.check_output(["openssl", "req", *providers, "-new", "-subj", "/CN=x", "-key", uri], text=True,
-                                       env={**os.environ, "STRONGROOM_CONFIG": "up/client.json"})
+        return run("openssl", "req", *providers, "-new", "-subj", "/CN=x", "-key", uri, env={"STRONGROOM_CONFIG": "up/client.json"})
 
     cli("key generate-asymmetric-pair ec --curve secp256r1 --public-label by-uri --private-label by-uri "
         "--private-attributes sign=true")
-    run("audit export")
+    output("audit export")
     log = next(Path("up/audit").glob("*.audit"))
     ca, config = forms.pem(read("up/customerCA.crt")), json.loads(read("up/client.json"))
     profile = "[default]\naws_access_key_id = {AWS_ACCESS_KEY_ID}\naws_secret_access_key = {AWS_SECRET_ACCESS_KEY}\n"
     by_id = "configure-cli --cluster-id {CLUSTER_ID} --hsm-ca-cert {HSM_CA_FILE} --config by-id.json"
     for row in [
         ("up/client.json", forms.document(config), users, "crypto_user"),
-        ("up/client.json", forms.document(config), lambda: run("configure-cli --log-level info"), "Written"),
+        ("up/client.json", forms.document(config), lambda: output("configure-cli --log-level info"), "Written"),
         ("up/customerCA.crt", ca, users, "crypto_user"),
-        ("audit.crt", ca, lambda: run(f"audit verify --ca audit.crt {log}"), ": good: "),
+        ("audit.crt", ca, lambda: output(f"audit verify --ca audit.crt {log}"), ": good: "),
         ("pin", forms.text("crypto_user:test-password\n"), signed_by_uri, "BEGIN CERTIFICATE REQUEST"),
         ("cmu.cfg", forms.document(config["clusters"][0]["cluster"]),
-         lambda: run("cloudhsm_mgmt_util cmu.cfg", "listUsers\nquit\n"), "crypto_user"),
+         lambda: output("cloudhsm_mgmt_util cmu.cfg", "listUsers\nquit\n"), "crypto_user"),
         ("profile", forms.text(profile.format(**variables)),
-         lambda: run(by_id.format(**variables), AWS_ACCESS_KEY_ID="", AWS_SHARED_CREDENTIALS_FILE="profile"), "Written"),
-        *[(file, forms.text(read(file)), lambda: run("env"), variables[name]) for file, name in [
+         lambda: output(by_id.format(**variables), AWS_ACCESS_KEY_ID="", AWS_SHARED_CREDENTIALS_FILE="profile"), "Written"),
+        *[(file, forms.text(read(file)), lambda: output("env"), variables[name]) for file, name in [
             ("up/dev-credentials", "CLOUDHSM_PIN"), ("up/region.json", "CLUSTER_ID"),
             ("up/control/region.json", "AWS_ACCESS_KEY_ID")]],
-        *[(file, forms.pem(read(file)), lambda: run("status"), "ACTIVE")
+        *[(file, forms.pem(read(file)), lambda: output("status"), "ACTIVE")
           for file in ("up/provisioner.key", "up/provisioner.crt")],
     ]:
         each_form(*row)
@@ -190,7 +189,7 @@ def configurations():
     openssl("req -new -key ec.key -subj /CN=client -out client.csr")
     openssl("x509 -req -in client.csr -CA up/customerCA.crt -CAkey up/customerCA.key -out client.crt")
     cli("cluster mtls register-trust-anchor --path anchor", **ADMIN)
-    run("configure-cli --client-cert-hsm-tls-file client.crt --client-key-hsm-tls-file ec.key")
+    output("configure-cli --client-cert-hsm-tls-file client.crt --client-key-hsm-tls-file ec.key")
     cli("cluster mtls set-enforcement --level cluster", **ADMIN)
     for file in ("client.crt", "ec.key"):
         each_form(file, forms.pem(read(file)), users, "crypto_user")
@@ -211,13 +210,13 @@ def joining_and_recovery():
     for count, form in enumerate(forms.text(""), 2):
         for name, content in host.items():
             Path("up", name).write_bytes(forms.text(content)[form])
-        assert f"all {count} HSMs" in (said := run(f"up --hsms {count}")), (form, said)
-    for hsm in json.loads(run("status --json"))["hsms"][1:]:
+        assert f"all {count} HSMs" in (said := output(f"up --hsms {count}")), (form, said)
+    for hsm in json.loads(output("status --json"))["hsms"][1:]:
         os.kill(hsm["process-id"], signal.SIGKILL)
-    region.until("a statement", lambda: "Nothing has changed yet" in run("recover"))
+    wait_for("a statement", lambda: "Nothing has changed yet" in output("recover"))
     for at, form in signers:
         Path(f"{at}.sig").write_bytes(forms.binary(openssl(f"dgst -sha256 -sign {at}.key up/recovery.statement"))[form])
-    said = run("recover" + "".join(f" --signature {at}.pub:{at}.sig" for at, _ in signers))
+    said = output("recover" + "".join(f" --signature {at}.pub:{at}.sig" for at, _ in signers))
     assert "The cluster continues" in said, said
 
 
@@ -266,8 +265,8 @@ def control_plane():
 
 def up():
     address = ipaddress.ip_network(region.SUBNETS[0])[13]
-    region.strongroom("up", "--dir", "up", "--hsms", "1", "--address", str(address), "--test-credentials")
-    return json.loads(region.strongroom("env", "--dir", "up", "--json"))
+    strongroom("up", "--dir", "up", "--hsms", "1", "--address", str(address), "--test-credentials")
+    return json.loads(strongroom("env", "--dir", "up", "--json"))
 
 
 try:
@@ -277,11 +276,11 @@ try:
     second_factors()
     configurations()
     control_plane()
-    run("down")
+    output("down")
     shutil.rmtree("up")
     variables = up()
     joining_and_recovery()
 finally:
-    run("down --dir up")
+    output("down --dir up")
     region.end_all()
-print("files: done")
+finish("files")

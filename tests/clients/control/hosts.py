@@ -10,6 +10,7 @@ from pathlib import Path
 
 os.environ["SUBNETS"] = "10.0.1.0/24,10.0.2.0/24,10.0.3.0/24"
 
+from harness import finish, strongroom, wait_for
 from machines import *
 from monitoring import check_real_metrics, metric
 from region import *
@@ -82,7 +83,7 @@ try:
     shutil.rmtree(three.fleet)
     assert messages.BACKUP_KEY_RECEIVED in three.enrol()
     for zone in ZONES[1:]:
-        until("a place", lambda: is_placed(zone))
+        wait_for("a place", lambda: is_placed(zone))
     hsms = until_hsms(api, made, 3)
     assert [len(host.hsms()) for host in hosts] == [1, 1, 1]
     activate(hsms)
@@ -95,12 +96,12 @@ try:
     assert messages.BACKUP_IS_GOOD in strongroom("backup", "drill", "--dir", os.path.join(DIR, "region"))
 
     # The metrics show that port 2225 is blocked, although all HSMs respond.
-    until("healthy metrics", lambda: metric("is_leader", made) == [0, 0, 1] and min(metric("last_backup_timestamp_seconds", made)))
+    wait_for("healthy metrics", lambda: metric("is_leader", made) == [0, 0, 1] and min(metric("last_backup_timestamp_seconds", made)))
     assert metric("has_majority", made) == metric("serving", made) == [1, 1, 1]
     check_real_metrics()
     for host in hosts:
         host.firewall("table inet t { chain c { type filter hook input priority 0; tcp dport 2225 drop; }; }")
-    until("a lost majority", lambda: metric("has_majority", made) == [0, 0, 0])
+    wait_for("a lost majority", lambda: metric("has_majority", made) == [0, 0, 0])
     assert metric("up", made) == [1, 1, 1] and metric("has_leader", made) == metric("is_leader", made) == [0, 0, 0]
     for host in hosts:
         host.firewall("delete table inet t")
@@ -112,7 +113,7 @@ try:
 
     # An agent that lacks the record of a running HSM, as after its upgrade, learns of it.
     shutil.rmtree(os.path.join(one.dir, "supervised"))
-    until("its record", one.supervised)
+    wait_for("its record", one.supervised)
 
     # Running HSMs need neither the control plane nor the agents.
     control.kill()
@@ -127,7 +128,7 @@ try:
         host.start()
     cluster_dir = os.path.join(DIR, "region/control/clusters", made)
     current = lambda: run_tool("status", "--dir", cluster_dir).stdout.count("lag 0")
-    until("their start", lambda: len(hsm_processes()) == 3 and current() == 3)
+    wait_for("their start", lambda: len(hsm_processes()) == 3 and current() == 3)
     make_key("after-reboot")
 
     def kill_hsm(host):
@@ -139,10 +140,10 @@ try:
     pin = Path(DIR, "token/pin")
     pin.write_text("4321")
     kill_hsm(two)
-    until("the refusal", lambda: "was refused" in logged())
+    wait_for("the refusal", lambda: "was refused" in logged())
     for _ in range(2):
-        until("its restart", kill_hsm(one))
-        until("its service", lambda: current() == 2)
+        wait_for("its restart", kill_hsm(one))
+        wait_for("its service", lambda: current() == 2)
     assert logged().count("was refused") == 1 and not two.hsms(), logged()
     pin.write_text("1234")
 
@@ -158,7 +159,7 @@ try:
     two.enrol()
     three.enrol()
     moved = lambda: [hsm["EniIp"] for hsm in describe(api, made)["Hsms"]] == [host.addresses[0] for host in hosts]
-    until("the new addresses", lambda: moved() and current() == 3)
+    wait_for("the new addresses", lambda: moved() and current() == 3)
     follow(until_hsms(api, made, 3))
     make_key("after-move")
     strongroom("backup", "create", "--dir", os.path.join(DIR, "region"))
@@ -170,7 +171,7 @@ try:
     assert [host.supervised() for host in hosts] == [[], [], []]
     write_region_file(backups={"fleet": FLEET}, hosts=[], host_lost_seconds=2)
     control = Control()
-    until("their start", lambda: len(hsm_processes()) == 3)
+    wait_for("their start", lambda: len(hsm_processes()) == 3)
     until_hsms(api, made, 3)
     sign()
 
@@ -180,15 +181,15 @@ try:
     def elsewhere():
         now = describe(api, made)["Hsms"]
         return len(now) == 3 and all(hsm["HsmId"] != lost and hsm["State"] == "ACTIVE" for hsm in now) and now
-    now = until("its successor", elsewhere)
+    now = wait_for("its successor", elsewhere)
     assert all(hsm["EniIp"] in one.addresses + two.addresses for hsm in now), now
     assert len(one.hsms()) + len(two.hsms()) == 3
     sign()
-    until("the warning of its key", lambda: 1 in metric("cluster_key_unsigned", made))
+    wait_for("the warning of its key", lambda: 1 in metric("cluster_key_unsigned", made))
     assert three.data() == [lost]
     ip("link set eth0 up", *three.inside)
     three.start()
-    until("the end of its data", lambda: three.data() == [])
+    wait_for("the end of its data", lambda: three.data() == [])
 
     # A backup that was made on one machine begins a cluster on another.
     backup = until_backups(api, made, 1)[0]["BackupId"]
@@ -201,7 +202,7 @@ try:
     # A snapshot of the whole machine is put back, the HSM's own notes too. The control plane remembers better.
     def stop_three():
         three.power_off()
-        until("its end", lambda: describe(api, other)["Hsms"][0]["State"] == "DEGRADED")
+        wait_for("its end", lambda: describe(api, other)["Hsms"][0]["State"] == "DEGRADED")
 
     def noted():
         position = os.path.join(folder, "remembered", restored["HsmId"], "position")
@@ -213,26 +214,26 @@ try:
     before = noted()
     three.start()
     until_hsms(api, other, 1)
-    until("a newer note", lambda: noted() != before)
+    wait_for("a newer note", lambda: noted() != before)
     stop_three()
     shutil.rmtree(three.dir)
     os.rename(snapshot, three.dir)
     three.start()
-    until("its refusal", lambda: messages.OLDER_COPY in describe(api, other)["Hsms"][0].get("StateMessage", ""))
+    wait_for("its refusal", lambda: messages.OLDER_COPY in describe(api, other)["Hsms"][0].get("StateMessage", ""))
     strongroom("accept-loss", restored["HsmId"], "--dir", folder)
     until_hsms(api, other, 1)
 
     # An HSM that has destroyed its secrets is not started again.
     strongroom("zeroise", restored["HsmId"], "--force", "--dir", folder)
-    until("the end of its record", lambda: not three.supervised())
+    wait_for("the end of its record", lambda: not three.supervised())
     assert not three.hsms()
 
     for cluster in (made, other):
         for hsm in describe(api, cluster)["Hsms"]:
             api.delete_hsm(ClusterId=cluster, HsmId=hsm["HsmId"])
-        until("no HSM", lambda: describe(api, cluster)["Hsms"] == [])
+        wait_for("no HSM", lambda: describe(api, cluster)["Hsms"] == [])
         api.delete_cluster(ClusterId=cluster)
-        until("its end", lambda: describe(api, cluster) is None)
+        wait_for("its end", lambda: describe(api, cluster) is None)
     assert hsm_processes() == {} and [host.data() for host in hosts] == [[], [], []]
     strongroom("host", "remove", three.name, "--dir", os.path.join(DIR, "region"))
     control.stop()
@@ -253,7 +254,7 @@ try:
         host.move(*(f"fd00::{n}:a:b:c:{last}" for last in (9, 10, 11)))
         host.start()
         host.enrol(site="second")
-    until("all backups", lambda: len(api.describe_backups()["Backups"]) == len(list(stored.glob("backup-*"))))
+    wait_for("all backups", lambda: len(api.describe_backups()["Backups"]) == len(list(stored.glob("backup-*"))))
     found = api.describe_backups(Filters={"backupIds": [backup]})["Backups"][0]
     assert (found["ClusterId"], found["BackupState"], found["NeverExpires"]) == (made, "READY", True), found
     new = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS, SourceBackupId=backup)["Cluster"]["ClusterId"]
@@ -270,4 +271,4 @@ try:
 finally:
     control.kill()
     end_hosts(hosts)
-print("hosts: done")
+finish("hosts")

@@ -7,6 +7,7 @@ To let days pass, this file and the control plane run with a clock that is ahead
 import sys
 import time
 
+from harness import finish, run, wait_for
 from region import *
 
 DAY = 24 * 3600
@@ -85,7 +86,7 @@ def a_day_later(api, cluster):
 def confirm_clock():
     """Days in which the control plane did not run count only then."""
     clock_file = os.path.join(DIR, "region/control/clock.json")
-    until("a held backup", lambda: json.load(open(clock_file))["held_backups"])
+    wait_for("a held backup", lambda: json.load(open(clock_file))["held_backups"])
     ran = run_tool("confirm-clock", "--dir", os.path.join(DIR, "region"))
     assert ran.returncode == 1 and "correct the wrong clock first" in ran.stderr, ran
     # What the command writes if the HSMs' clocks agree.
@@ -94,11 +95,11 @@ def confirm_clock():
 
 
 def nine_days_later(api, cluster):
-    until("nothing but a new backup", lambda: states(api, cluster) == 5 * ["READY"])
+    wait_for("nothing but a new backup", lambda: states(api, cluster) == 5 * ["READY"])
     confirm_clock()
     # The new backup lets the old ones expire, except the one that never does.
     old = ["READY"] + 3 * ["PENDING_DELETION"]
-    until("the end of old backups", lambda: states(api, cluster) == old + ["READY"])
+    wait_for("the end of old backups", lambda: states(api, cluster) == old + ["READY"])
     back = api.describe_backups(Filters={"clusterIds": [cluster]}, SortAscending=True)["Backups"][1]["BackupId"]
     api.restore_backup(BackupId=back)
 
@@ -107,9 +108,9 @@ def seventeen_days_later(api, cluster):
     confirm_clock()
     # Backups deleted a week ago are gone with their files. The restored one stays.
     kept = ["READY", "READY", "PENDING_DELETION", "READY"]
-    until("the last of old backups", lambda: states(api, cluster) == kept)
+    wait_for("the last of old backups", lambda: states(api, cluster) == kept)
     known = lambda: {one["BackupId"] for api in (client(), client("other")) for one in api.describe_backups()["Backups"]}
-    until("the end of their files", lambda: set(os.listdir(BACKUPS)) - {"arrivals", "records"} == known())
+    wait_for("the end of their files", lambda: set(os.listdir(BACKUPS)) - {"arrivals", "records"} == known())
 
 
 if len(sys.argv) > 1:
@@ -127,10 +128,9 @@ try:
     cluster = today()
     control.stop()
     for days, phase in [(1.01, a_day_later), (9, nine_days_later), (17, seventeen_days_later)]:
-        subprocess.run([sys.executable, __file__, phase.__name__, cluster], check=True,
-                       env={**os.environ, **clock(int(days * DAY))})
+        run(sys.executable, __file__, phase.__name__, cluster, env=clock(int(days * DAY)))
         print(phase.__name__.replace("_", " "), flush=True)
 finally:
     control.kill()
     end_all()
-print("keeping: done")
+finish("keeping")

@@ -3,6 +3,7 @@ and nothing is there twice or left over."""
 
 from botocore.exceptions import BotoCoreError
 
+from harness import finish, wait_for
 from region import *
 
 
@@ -39,7 +40,7 @@ try:
         state["points"] -= 1
         if delete:
             api.delete_cluster(ClusterId=state["cluster"])
-            until("its end", lambda: describe(api, state["cluster"]) is None)
+            wait_for("its end", lambda: describe(api, state["cluster"]) is None)
 
     points = ["CreateCluster:accepted", "create-cluster:begun"]
     state["points"] = len(points)
@@ -102,8 +103,8 @@ try:
         return api.delete_cluster(ClusterId=cluster)
 
     killed(["delete-cluster:ended"], delete,
-           lambda api: until("its end", lambda: api.describe_clusters()["Clusters"] == []))
+           lambda api: wait_for("its end", lambda: api.describe_clusters()["Clusters"] == []))
     assert not os.path.exists(os.path.join(DIR, "region/control/clusters", cluster))
 finally:
     end_all()
-print("kills: done")
+finish("kills")

@@ -2,20 +2,14 @@
 
 import shutil
 
+from harness import finish, strongroom, wait_for
 from region import *
 
 write_region_file()
 control = Control()
 try:
     api = client()
-    made = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS)["Cluster"]["ClusterId"]
-    until_state(api, made, "UNINITIALIZED")
-    api.create_hsm(ClusterId=made, AvailabilityZone=ZONES[0])
-    hsms = until_hsms(api, made, 1)
-    api.initialize_cluster(ClusterId=made, **owner_signs(describe(api, made)["Certificates"]["ClusterCsr"]))
-    until_state(api, made, "INITIALIZED")
-    activate(hsms)
-    until_state(api, made, "ACTIVE")
+    made = begin_cluster(api)
     make_key("one")
     for zone in ZONES[1:]:
         api.create_hsm(ClusterId=made, AvailabilityZone=zone)
@@ -33,7 +27,7 @@ try:
     first = hsms[1]
     before = hsm_processes()[first["HsmId"]]
     os.kill(before, signal.SIGKILL)
-    until("its restart", lambda: hsm_processes().get(first["HsmId"], before) != before)
+    wait_for("its restart", lambda: hsm_processes().get(first["HsmId"], before) != before)
     until_hsms(api, made, 3)
 
     # They are upgraded in turn and switch to the configured seal. Only the control plane has the passphrase.
@@ -54,14 +48,14 @@ try:
         now = describe(api, made)["Hsms"]
         same = [hsm for hsm in now if hsm["EniId"] == first["EniId"]]
         return same and same[0]["HsmId"] != first["HsmId"] and same[0]["State"] == "ACTIVE" and same[0]
-    successor = until("its successor", replaced)
+    successor = wait_for("its successor", replaced)
     assert successor["EniIp"] == first["EniIp"] and successor["AvailabilityZone"] == first["AvailabilityZone"]
     assert keys() == ["one", "two"]
 
     # Shrink to no HSM, and grow again.
     for hsm in describe(api, made)["Hsms"]:
         api.delete_hsm(ClusterId=made, HsmId=hsm["HsmId"])
-    until("no HSM", lambda: describe(api, made)["Hsms"] == [])
+    wait_for("no HSM", lambda: describe(api, made)["Hsms"] == [])
     assert hsm_processes() == {}
     assert describe(api, made)["State"] == "ACTIVE"
     back = api.create_hsm(ClusterId=made, AvailabilityZone=ZONES[2])["Hsm"]
@@ -71,12 +65,12 @@ try:
     make_key("three")
 
     api.delete_hsm(ClusterId=made, EniIp=back["EniIp"])
-    until("no HSM", lambda: describe(api, made)["Hsms"] == [])
+    wait_for("no HSM", lambda: describe(api, made)["Hsms"] == [])
     api.delete_cluster(ClusterId=made)
-    until("its end", lambda: describe(api, made) is None)
+    wait_for("its end", lambda: describe(api, made) is None)
     assert not os.path.exists(os.path.join(DIR, "region/control/clusters", made))
     control.stop()
 finally:
     control.kill()
     end_all()
-print("lifecycle: done")
+finish("lifecycle")

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from harness import IS_FULL, attempt, run, shell, strongroom, wait_for
 from network import *
 from region import *
 
@@ -11,11 +12,11 @@ AS_SERVICE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../as-ser
 def token_seal():
     """A key in a new SoftHSM2 token, as a value of --seal."""
     folder, module = os.path.join(DIR, "token"), "/usr/lib/softhsm/libsofthsm2.so"
-    subprocess.run(["sh", "-ec", f"""
+    shell(f"""
         mkdir -p {folder}/store; cd {folder}; echo 1234 > pin; echo directories.tokendir = $PWD/store > conf
         export SOFTHSM2_CONF=conf
         softhsm2-util --init-token --free --label root --pin 1234 --so-pin 12345
-        pkcs11-tool --module {module} --login --pin 1234 --keypairgen --key-type rsa:2048 --label seal"""], check=True)
+        pkcs11-tool --module {module} --login --pin 1234 --keypairgen --key-type rsa:2048 --label seal""")
     return f"pkcs11:token=root;object=seal?module-path={module}&pin-source={folder}/pin&x-env=SOFTHSM2_CONF={folder}/conf"
 
 
@@ -25,7 +26,7 @@ def make_switch():
     CLONE_NEWNS = 0x20000
     assert libc.unshare(CLONE_NEWNS) == 0, os.strerror(ctypes.get_errno())
     Path(DIR, "names").touch()
-    subprocess.run(["sh", "-ec", f"mount --make-rprivate /; mount --bind {DIR}/names /etc/hosts"], check=True)
+    shell(f"mount --make-rprivate /; mount --bind {DIR}/names /etc/hosts")
     for line in ["link set lo up", "link add switch type bridge", "address add 10.0.1.1/16 dev switch",
                  "address add fd00::1/48 dev switch nodad", "link set switch up"]:
         ip(line)
@@ -87,16 +88,16 @@ class Host:
         self.kill_agent()
         for process in self.hsms().values():
             os.kill(process, signal.SIGKILL)
-        until("its end", lambda: not self.hsms())
+        wait_for("its end", lambda: not self.hsms())
 
     def fail(self):
         """The machine is gone at once; in the long form it does not even refuse connections, which takes longer."""
-        if os.environ.get("STRONGROOM_FULL") == "1":
+        if IS_FULL:
             ip("link set eth0 down", *self.inside)
         self.power_off()
 
     def firewall(self, rules):
-        subprocess.run([*self.inside, "nft", rules], check=True)
+        run(*self.inside, "nft", rules)
 
     def data(self):
         return os.listdir(os.path.join(self.dir, "hsms"))
@@ -107,8 +108,7 @@ class Host:
 
 
 def add(name, token, site="region", program=STRONGROOM):
-    return subprocess.run([program, "host", "add", name, "--dir", os.path.join(DIR, site)],
-                          input=token, capture_output=True, text=True)
+    return attempt("host", "add", name, "--dir", os.path.join(DIR, site), program=program, input=token)
 
 
 def end_hosts(hosts):

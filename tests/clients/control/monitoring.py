@@ -7,8 +7,9 @@ import re
 import urllib.request
 from pathlib import Path
 
+from harness import finish, run
 from region import *
-from alerts import RULES, promtool, run_rule_tests
+from alerts import RULES, run_rule_tests
 
 SHIPPED = Path(__file__).resolve().parents[3] / "deploy/monitoring"
 DASHBOARD = SHIPPED / "grafana-dashboard.json"
@@ -92,7 +93,7 @@ def metric(name, cluster):
 def check_real_metrics():
     """Prometheus accepts a scrape, and it has a value for each metric that rules, dashboard and manual name."""
     text = scrape()
-    promtool("check", "metrics", text=text)
+    run("promtool", "check", "metrics", input=text)
     exported = set(re.findall(r"^(strongroom_\w+){", text, re.M))
     named = set(re.findall(r"strongroom_\w+", RULES.read_text() + DASHBOARD.read_text()))
     assert named - exported == OF_SERVERS, named - exported
@@ -110,7 +111,7 @@ def rule_test(changes, alert, minutes, step):
 
 
 def check_rules():
-    promtool("check", "rules", str(RULES))
+    run("promtool", "check", "rules", str(RULES))
     names = re.findall(r"alert: Strongroom(\w+)", RULES.read_text())
     assert sorted(names) == sorted(alert for _, alert, _ in CASES if alert), "each rule needs a case"
     assert RULES.read_text().count(" cure: ") == len(names), "each rule names its cure"
@@ -125,10 +126,10 @@ def check_dashboard_queries():
     rules = [{"record": f"q{n}", "expr": query.replace("$__rate_interval", "1m")} for n, query in enumerate(queries)]
     file = Path(DIR, "queries.json")
     file.write_text(json.dumps({"groups": [{"name": "dashboard", "rules": rules}]}))
-    promtool("check", "rules", str(file))
+    run("promtool", "check", "rules", str(file))
 
 
 if __name__ == "__main__":
     check_rules()
     check_dashboard_queries()
-    print("monitoring: done")
+    finish("monitoring")

@@ -4,6 +4,8 @@ import ctypes
 import os
 import subprocess
 
+from harness import run
+
 libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -20,4 +22,4 @@ def machine():
 
 
 def ip(line, *inside):
-    subprocess.run([*inside, "ip", *line.split()], check=True)
+    run(*inside, "ip", *line.split())

@@ -4,6 +4,7 @@ import os
 
 os.environ["SUBNETS"] = "10.0.1.0/24,10.0.2.0/24,10.0.3.0/24"
 
+from harness import finish
 from network import *
 from region import *
 
@@ -99,4 +100,4 @@ finally:
     end_all()
     holder.kill()
     holder.wait()
-print("networks: done")
+finish("networks")

@@ -13,6 +13,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
+from harness import finish, wait_for
 from region import *
 
 raw = {}
@@ -247,10 +248,10 @@ try:
     for cluster in ids:
         gone = call(api, "delete_cluster", ClusterId=cluster)["Cluster"]
         assert gone["State"] == "DELETE_IN_PROGRESS", gone
-        until(f"the end of {cluster}", lambda: describe(api, cluster) is None)
+        wait_for(f"the end of {cluster}", lambda: describe(api, cluster) is None)
     assert hsm_processes() == {}
     control.stop()
 finally:
     control.kill()
     end_all()
-print("operations: all 18")
+finish("operations")

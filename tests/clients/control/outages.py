@@ -4,12 +4,13 @@ import contextlib
 import shutil
 import socket
 
+from harness import finish, strongroom, wait_for
 from region import *
 
 SERVICE, SHELF = os.path.join(DIR, "region"), os.path.join(DIR, "shelf")
 
 
-def attempt(*words):
+def on_region(*words):
     return run_tool(*words, "--dir", SERVICE)
 
 
@@ -34,7 +35,7 @@ def listen_on(address):
 def crash_and_await_restart(hsm_id):
     killed = hsm_processes()[hsm_id]
     os.kill(killed, signal.SIGKILL)
-    until("its restart", lambda: hsm_processes().get(hsm_id, killed) != killed)
+    wait_for("its restart", lambda: hsm_processes().get(hsm_id, killed) != killed)
 
 
 write_region_file(backups={"fleet": os.path.join(DIR, "fleet"), "folder": SHELF})
@@ -51,41 +52,41 @@ try:
         api.create_hsm(ClusterId=cluster, AvailabilityZone=zone)
     first, second, third = (it["HsmId"] for it in until_hsms(api, cluster, 3))
     crash_and_await_restart(second)
-    until("the report", lambda: "The last backup failed" in attempt("status").stdout)
+    wait_for("the report", lambda: "The last backup failed" in on_region("status").stdout)
     until_hsms(api, cluster, 3)
-    assert attempt("status").returncode == 1 and attempt("status", "--ready").returncode == 0
+    assert on_region("status").returncode == 1 and on_region("status", "--ready").returncode == 0
     assert SHELF in describe(api, cluster)["StateMessage"]
     os.remove(SHELF)
     os.rename(SHELF + "-aside", SHELF)
     strongroom("backup", "create", cluster, "--dir", SERVICE)
-    until("a good status", lambda: attempt("status").returncode == 0)
+    wait_for("a good status", lambda: on_region("status").returncode == 0)
 
     # Another program has the third HSM's port, so neither it nor a successor starts.
     address = hsm(third)["EniIp"]
     control.stop()
     os.kill(hsm_processes()[third], signal.SIGKILL)
-    until("its end", lambda: third not in hsm_processes())
-    listener = until("its port", lambda: listen_on(address))
+    wait_for("its end", lambda: third not in hsm_processes())
+    listener = wait_for("its port", lambda: listen_on(address))
     control = Control()
     assert third in refusal(api.delete_hsm, HsmId=first)
-    left = attempt("leave", first)
+    left = on_region("leave", first)
     assert left.returncode == 1 and third in left.stderr, left
-    until("the successor's failure", lambda: "its successor" in hsm(third).get("StateMessage", ""))
+    wait_for("the successor's failure", lambda: "its successor" in hsm(third).get("StateMessage", ""))
     assert hsm(third)["State"] == "DEGRADED"
     strongroom("backup", "create", cluster, "--dir", SERVICE)
     assert hsm(third)["State"] == "DEGRADED"
     api.delete_hsm(ClusterId=cluster, HsmId=third)
     api.delete_hsm(ClusterId=cluster, HsmId=second)
     until_hsms(api, cluster, 1)
-    assert [it["hsm-id"] for it in json.loads(attempt("status", "--json").stdout)["clusters"][0]["hsms"]] == [first]
+    assert [it["hsm-id"] for it in json.loads(on_region("status", "--json").stdout)["clusters"][0]["hsms"]] == [first]
     listener.close()
 
     # The last HSM stays, and is restarted, until its backup is stored.
     make_key("last")
     shutil.rmtree(SHELF)
     api.delete_hsm(ClusterId=cluster, HsmId=first)
-    until("the reason", lambda: "final backup" in hsm(first).get("StateMessage", ""))
-    until("the report", lambda: f"{first} is not deleted yet" in attempt("status").stdout)
+    wait_for("the reason", lambda: "final backup" in hsm(first).get("StateMessage", ""))
+    wait_for("the report", lambda: f"{first} is not deleted yet" in on_region("status").stdout)
     assert "has HSMs" in refusal(api.delete_cluster)
     crash_and_await_restart(first)
     os.mkdir(SHELF)
@@ -101,4 +102,4 @@ try:
 finally:
     control.kill()
     end_all()
-print("outages: done")
+finish("outages")

@@ -1,5 +1,6 @@
 """Under join policy owner, a new HSM waits until the owner enrols its host, and says so."""
 
+from harness import finish, wait_for
 from region import *
 import messages
 
@@ -28,7 +29,7 @@ try:
         hsm = next(hsm for hsm in describe(api, made)["Hsms"] if hsm["HsmId"] == second)
         assert hsm["State"] == "CREATE_IN_PROGRESS", hsm
         return messages.ENROL_HOST in hsm.get("StateMessage", "")
-    until("a word on what it waits for", says)
+    wait_for("a word on what it waits for", says)
 
     # The owner enrols the host, as the manual says; its CA's key is not on the host.
     folder = os.path.join(DIR, "region/control/clusters", made)
@@ -41,4 +42,4 @@ try:
 finally:
     control.kill()
     end_all()
-print("owner: done")
+finish("owner")

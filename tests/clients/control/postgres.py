@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import forms
 import time
+from harness import attempt, execute, finish, run, strongroom, wait_for
 from proxy import Proxy
 from region import *
 
@@ -22,7 +23,7 @@ AS_ITSELF = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"
 
 
 def its(program, *arguments):
-    subprocess.run([*AS_ITSELF, program, *arguments], cwd=folder, check=True, capture_output=True)
+    run(*AS_ITSELF, program, *arguments, cwd=folder)
 
 
 def make_server():
@@ -49,7 +50,7 @@ def start_server():
         [*AS_ITSELF, f"{PROGRAMS}/postgres", "-D", f"{folder}/data",
          *[word for name, value in options.items() for word in ("-c", f"{name}={value}")]],
         cwd=folder, stdout=subprocess.DEVNULL, stderr=open(os.path.join(DIR, "log"), "ab"))
-    until("PostgreSQL", lambda: subprocess.run([f"{PROGRAMS}/pg_isready", "-q", "-h", ADDRESS]).returncode == 0)
+    wait_for("PostgreSQL", lambda: execute(f"{PROGRAMS}/pg_isready", "-q", "-h", ADDRESS).returncode == 0)
     return server
 
 
@@ -63,9 +64,8 @@ def answers():
 
 
 def does_not_start(words):
-    ran = subprocess.run(
-        [STRONGROOM, "control", "--dir", os.path.join(DIR, "region"), "--listen", f"{ADDRESS}:8550",
-         "--region-file", os.path.join(DIR, "region-file.json")], capture_output=True, text=True)
+    ran = attempt("control", "--dir", os.path.join(DIR, "region"), "--listen", f"{ADDRESS}:8550",
+                  "--region-file", os.path.join(DIR, "region-file.json"))
     assert ran.returncode == 1 and words in ran.stderr, ran
 
 
@@ -81,7 +81,7 @@ try:
         own = os.path.join(DIR, name)
         os.mkdir(own)
         script = os.path.join(os.path.dirname(os.path.abspath(__file__)), f"{name}.py")
-        subprocess.run([sys.executable, script], env={**os.environ, **there, "REGION_DIR": own}, check=True)
+        run(sys.executable, script, env={**there, "REGION_DIR": own})
         print(f"{name} with PostgreSQL: {time.monotonic() - begun:.1f} s", flush=True)
 
     # A region that has begun with a file goes on with the server, once.
@@ -102,7 +102,7 @@ try:
     server.wait()
     assert answers() is None
     server = start_server()
-    assert until("the state", answers) == before
+    assert wait_for("the state", answers) == before
     make_key("meanwhile")
 
     # One control plane to a database, wherever the others run.
@@ -124,7 +124,7 @@ try:
     with ThreadPoolExecutor(8) as callers:
         assert None in list(callers.map(lambda _: answers(), range(8)))
     assert "did not answer within" in logged()
-    until("the state, from the next host", answers)
+    wait_for("the state, from the next host", answers)
     control.stop()
 
     # A server that only reads, as a standby does, is not used.
@@ -146,7 +146,7 @@ try:
     api.delete_hsm(ClusterId=cluster, HsmId=before[0]["Hsms"][0]["HsmId"])
     until_hsms(api, cluster, 0)
     api.delete_cluster(ClusterId=cluster)
-    until("no cluster", lambda: describe(api, cluster) is None)
+    wait_for("no cluster", lambda: describe(api, cluster) is None)
     control.stop()
 
     # The service of `up` starts before its database, and gets its API once the database is there.
@@ -160,12 +160,11 @@ try:
     try:
         assert any("API failed to start" in line for line in service.stdout)
         server = start_server()
-        until("the API", lambda: not os.path.exists(os.path.join(up[1], "control/control.db"))
+        wait_for("the API", lambda: not os.path.exists(os.path.join(up[1], "control/control.db"))
               and json.loads(strongroom("status", "--json", *up))["api"]["running"])
     finally:
         service.terminate()
         service.wait()
-    print("postgres: done")
 finally:
     if control:
         control.kill()
@@ -174,3 +173,4 @@ finally:
         server.kill()
         server.wait()
     shutil.rmtree(folder)
+finish("postgres")

@@ -17,6 +17,7 @@ from botocore.credentials import Credentials
 
 import bucket
 import time
+from harness import execute, finish, wait_for
 from region import *
 
 AWS = os.path.join(os.path.dirname(sys.executable), "aws")
@@ -30,11 +31,11 @@ def aws(*words, user="admin", fails=False):
     endpoint = f"http://{LISTEN}"
     services = ["CLOUDHSM_V2", "CLOUDTRAIL", "CLOUDWATCH", "CLOUDWATCH_LOGS"]
     environment = {
-        **os.environ, **{f"AWS_ENDPOINT_URL_{service}": endpoint for service in services},
+        **{f"AWS_ENDPOINT_URL_{service}": endpoint for service in services},
         "AWS_ENDPOINT_URL_S3": S3, "AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret,
         "AWS_DEFAULT_REGION": REGION, "AWS_PAGER": "", "AWS_MAX_ATTEMPTS": "1",
     }
-    ran = subprocess.run([AWS, *words], env=environment, capture_output=True, text=True)
+    ran = execute(AWS, *words, env=environment)
     assert (ran.returncode != 0) == fails, (words, ran.returncode, ran.stdout, ran.stderr)
     return ran.stdout + ran.stderr if fails else ran.stdout
 
@@ -126,7 +127,7 @@ def activated(api, cluster):
 def hsm_users(cluster):
     """Changes to HSM users are events too, marked as not from the API."""
     alice = lambda event: event["Record"]["serviceEventDetails"]["targetUser"]["name"] == "alice"
-    created = until("the event of a user", lambda: list(filter(alice, events("EventName", "CreateUser"))))
+    created = wait_for("the event of a user", lambda: list(filter(alice, events("EventName", "CreateUser"))))
     assert len(created) == 1, created
     record = created[0]["Record"]
     assert record["eventType"] == "AwsServiceEvent" and "Username" not in created[0], created
@@ -137,8 +138,8 @@ def hsm_users(cluster):
 def logs(cluster, hsm):
     group, stream = f"/aws/cloudhsm/{cluster}", hsm["HsmId"]
     api = service("logs")
-    until("the group", lambda: api.describe_log_groups()["logGroups"])
-    until("the last record", lambda: api.filter_log_events(logGroupName=group, filterPattern="CN_GENERATE_KEY")["events"])
+    wait_for("the group", lambda: api.describe_log_groups()["logGroups"])
+    wait_for("the last record", lambda: api.filter_log_events(logGroupName=group, filterPattern="CN_GENERATE_KEY")["events"])
     found, = told("logs", "describe-log-groups", "--log-group-name-prefix", "/aws/cloudhsm")["logGroups"]
     assert found["logGroupName"] == group and found["storedBytes"] > 0, found
     assert service("logs", "other").describe_log_groups()["logGroups"] == []
@@ -174,11 +175,11 @@ def logs(cluster, hsm):
         page = api.get_log_events(**names, nextToken=end)
     assert page["events"] == [], page
     make_key("two")
-    until("what comes", lambda: api.get_log_events(**names, nextToken=end)["events"])
+    wait_for("what comes", lambda: api.get_log_events(**names, nextToken=end)["events"])
 
     # A stranger's text forges no line.
     run_tool("cloudhsm-cli", "key", "list", pin="x\nOpcode\x1b[2J\u202e:wrong-password")
-    forged, = until("the login", lambda: api.filter_log_events(logGroupName=group, filterPattern="u000a")["events"])
+    forged, = wait_for("the login", lambda: api.filter_log_events(logGroupName=group, filterPattern="u000a")["events"])
     assert "User Name : x\\u000aOpcode\\u001b[2J\\u202e\n".lower() in forged["message"].lower(), forged
 
     # The end is inclusive for filter-log-events, and exclusive for get-log-events.
@@ -193,7 +194,7 @@ def logs(cluster, hsm):
         pages = api.get_paginator("filter_log_events").paginate(
             logGroupName=group, filterPattern="CN_GENERATE_KEY SUCCESS", PaginationConfig={"PageSize": 1})
         return [event["logStreamName"] for page in pages for event in page["events"]]
-    until("both keys", lambda: generated() == [stream, stream])
+    wait_for("both keys", lambda: generated() == [stream, stream])
     words = ["--filter-pattern", '"User Name : alice" CN_CREATE_USER', "--query", "length(events)"]
     assert aws("logs", "filter-log-events", "--log-group-name", group, *words).strip() == "1"
     assert "ResourceNotFoundException" in aws("logs", "get-log-events", "--log-group-name", "no", "--log-stream-name", "no", fails=True)
@@ -221,7 +222,7 @@ def spoken(protocol, operation, **input):
 
 def metrics(cluster, hsm):
     api = service("cloudwatch")
-    until("the first minute", lambda: api.list_metrics(Namespace="AWS/CloudHSM")["Metrics"])
+    wait_for("the first minute", lambda: api.list_metrics(Namespace="AWS/CloudHSM")["Metrics"])
     listed = told("cloudwatch", "list-metrics", "--metric-name", "HsmUnhealthy")["Metrics"]
     by_cluster = {"Name": "ClusterId", "Value": cluster}
     assert [metric["Dimensions"] for metric in listed] == [[by_cluster], [by_cluster, {"Name": "HsmId", "Value": hsm["HsmId"]}]]
@@ -237,13 +238,13 @@ def metrics(cluster, hsm):
         return found["Datapoints"]
 
     # Listing keys is work, which is counted, timed and takes the processor.
-    until("work", lambda: keys() and any(point["Sum"] > 0 for point in points("HsmOperations", "Sum")))
+    wait_for("work", lambda: keys() and any(point["Sum"] > 0 for point in points("HsmOperations", "Sum")))
     latency, = told("cloudwatch", "get-metric-statistics", "--namespace", "AWS/CloudHSM", "--metric-name",
                     "HsmOperationLatency", "--dimensions", f"Name=ClusterId,Value={cluster}", "--period", "1800", *words,
                     "--statistics", "Average", "Maximum", "--extended-statistics", "p50")["Datapoints"]
     assert 0 < latency["ExtendedStatistics"]["p50"] <= latency["Maximum"] and latency["Unit"] == "Microseconds", latency
     assert points("HsmUnhealthy", "Maximum")[0]["Maximum"] == 0
-    until("both keys", lambda: points("HsmKeysTokenOccupied", "Maximum")[0]["Maximum"] == 2)
+    wait_for("both keys", lambda: points("HsmKeysTokenOccupied", "Maximum")[0]["Maximum"] == 2)
     assert points("HsmTemperature", "Maximum") == []
 
     metric = {"Namespace": "AWS/CloudHSM", "MetricName": "HsmUsersAvailable", "Dimensions": [by_cluster]}
@@ -327,4 +328,4 @@ try:
 finally:
     control.kill()
     end_all()
-print("records: done")
+finish("records")

@@ -4,6 +4,7 @@ Environment: STRONGROOM (the program), REGION_DIR, and SUBNETS: three ranges of 
 without a database, and POSTGRES_CA: where the region's state is, instead of in its folder.
 """
 
+import atexit
 import glob
 import json
 import os
@@ -15,9 +16,8 @@ import sys
 import boto3
 from botocore.config import Config
 from botocore.exceptions import ClientError  # noqa: F401
-
-sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from polling import poll  # noqa: E402
+from harness import execute, run, wait_for
+from harness.cases import failed
 
 STRONGROOM = os.environ["STRONGROOM"]
 DIR = os.environ["REGION_DIR"]
@@ -40,8 +40,7 @@ def database(site):
     """A database for a site, on the server of these tests."""
     server = os.environ["POSTGRES"]
     name = f"{site}-{os.path.basename(DIR)}"
-    made = subprocess.run(["psql", f"{server}/postgres", "-c", f'CREATE DATABASE "{name}"'], capture_output=True,
-                          text=True)
+    made = execute("psql", f"{server}/postgres", "-c", f'CREATE DATABASE "{name}"')
     assert made.returncode == 0 or "already exists" in made.stderr, made.stderr
     return {"url": f"{server}/{name}", "ca": os.environ["POSTGRES_CA"]}
 
@@ -49,7 +48,7 @@ def database(site):
 def in_state(statements):
     """Changes the state of the site `region` behind the control plane's back."""
     if "POSTGRES" in os.environ:
-        subprocess.run(["psql", database("region")["url"], "-q", "-c", statements], check=True)
+        run("psql", database("region")["url"], "-q", "-c", statements)
         return
     with sqlite3.connect(os.path.join(DIR, "region/control/control.db"), timeout=30) as state:
         state.executescript(statements)
@@ -125,8 +124,7 @@ def enrolled_host(ca):
         out.write("basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign\n")
     for name, subject, issuer in [("join", "Strongroom join key", ca), ("host", "host-1", "join")]:
         openssl("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out {name}.key", name=name)
-        subprocess.run(["openssl", "req", "-new", "-key", f"{name}.key", "-out", f"{name}.csr", "-subj",
-                        f"/CN={subject}"], cwd=DIR, check=True, capture_output=True)
+        openssl("req -new -key {name}.key -out {name}.csr -subj /CN={subject}", name=name, subject=subject)
         openssl("x509 -req -days 30 -in {name}.csr -CA {issuer}.crt -CAkey {issuer}.key -CAcreateserial "
                 "-extfile ca.ext -out {name}.crt", name=name, issuer=issuer)
     key, join, host = (open(os.path.join(DIR, name)).read() for name in ("host.key", "join.crt", "host.crt"))
@@ -190,18 +188,11 @@ def logged():
         return log.read()
 
 
-def until(what, holds):
-    """Waits until `holds` gives something."""
-    found = poll(holds, PATIENCE)
-    assert found, f"{what} does not come: {logged()[-3000:]}"
-    return found
-
-
 def until_state(api, cluster, state):
     def reached():
         found = describe(api, cluster)
         return found and found["State"] == state and found
-    return until(f"{cluster} {state}", reached)
+    return wait_for(f"{cluster} {state}", reached)
 
 
 def until_backups(api, cluster, count):
@@ -209,19 +200,18 @@ def until_backups(api, cluster, count):
     def reached():
         found = api.describe_backups(Filters={"clusterIds": [cluster]})["Backups"]
         return len(found) >= count and all(one["BackupState"] == "READY" for one in found) and found
-    return until(f"{count} backups of {cluster}", reached)
+    return wait_for(f"{count} backups of {cluster}", reached)
 
 
 def until_hsms(api, cluster, count):
     def reached():
         hsms = describe(api, cluster)["Hsms"]
         return len(hsms) == count and all(hsm["State"] == "ACTIVE" for hsm in hsms) and (hsms or [True])
-    return until(f"{count} HSMs of {cluster}", reached)
+    return wait_for(f"{count} HSMs of {cluster}", reached)
 
 
 def openssl(line, **words):
-    arguments = [word.format(**words) for word in line.split()]
-    return subprocess.run(["openssl", *arguments], cwd=DIR, check=True, capture_output=True).stdout
+    return run("openssl", *(word.format(**words) for word in line.split()), cwd=DIR, text=False)
 
 
 def owner_signs(request):
@@ -237,12 +227,10 @@ def owner_signs(request):
     return {"SignedCert": read("cluster.crt"), "TrustAnchor": read("customerCA.crt")}
 
 
-def run_tool(name, *arguments, pin=None, role="crypto-user", inside=()):
+def run_tool(name, *arguments, pin=None, role="crypto-user", inside=(), input=""):
     """One of the client tools, on this test's configuration; `inside` is a command prefix."""
-    environment = {**os.environ, "STRONGROOM_CONFIG": os.path.join(DIR, "client.json")}
-    if pin:
-        environment.update(CLOUDHSM_PIN=pin, CLOUDHSM_ROLE=role)
-    return subprocess.run([*inside, STRONGROOM, name, *arguments], env=environment, capture_output=True, text=True)
+    login = {"CLOUDHSM_PIN": pin, "CLOUDHSM_ROLE": role} if pin else {}
+    return execute(*inside, STRONGROOM, name, *arguments, env={"STRONGROOM_CONFIG": os.path.join(DIR, "client.json"), **login}, input=input)
 
 
 def tool(name, *arguments, **how):
@@ -267,8 +255,7 @@ def clock(seconds):
     source = os.path.join(os.path.dirname(os.path.abspath(__file__)), "clock.c")
     library = os.path.join(DIR, "clock.so")
     if not os.path.exists(library):
-        subprocess.run(["cc", "-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o",
-                        library, source, "-ldl"], check=True)
+        run("cc", "-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o", library, source, "-ldl")
     return {"LD_PRELOAD": library, "CLOCK_SECONDS": str(seconds)}
 
 
@@ -297,17 +284,11 @@ def make_key(label):
          "--key-length-bytes", "32", pin="alice:alice-password")
 
 
-def hsm_logs():
-    """The last lines of each HSM's log, for a failure's message."""
-    logs = sorted(glob.glob(os.path.join(DIR, "**/hsm.log"), recursive=True))
-    return "".join(f"\n{log}:\n{open(log).read()[-1500:]}" for log in logs)
-
-
-def strongroom(*arguments):
-    """A command of the operator's."""
-    ran = subprocess.run([STRONGROOM, *arguments], capture_output=True, text=True)
-    assert ran.returncode == 0, f"{arguments}: {ran.stdout}{ran.stderr}{hsm_logs()}"
-    return ran.stdout
+@atexit.register
+def show_logs_after_failure():
+    if failed or hasattr(sys, "last_value"):
+        for log in [*glob.glob(os.path.join(DIR, "log")), *sorted(glob.glob(os.path.join(DIR, "**/hsm.log"), recursive=True))]:
+            print(f"--- {log}\n{open(log).read()[-3000:]}", file=sys.stderr)
 
 
 def hsm_processes(below=DIR):

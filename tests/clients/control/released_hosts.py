@@ -7,6 +7,7 @@ os.environ["SUBNETS"] = "10.0.1.0/24,10.0.2.0/24,10.0.3.0/24"
 import shutil
 
 import region
+from harness import finish, wait_for
 from machines import *
 import messages
 
@@ -17,7 +18,7 @@ def restarted_hsm(*options):
     """Reboots the host, and waits until its HSM serves."""
     host.power_off()
     host.start(*options)
-    until("its start", lambda: run_tool("status", "--dir", os.path.join(DIR, "region/control/clusters", made)).stdout.count("lag 0"))
+    wait_for("its start", lambda: run_tool("status", "--dir", os.path.join(DIR, "region/control/clusters", made)).stdout.count("lag 0"))
 
 
 make_switch()
@@ -34,14 +35,14 @@ try:
     host.power_off()
     host.move("10.0.1.9", "10.0.1.20", "10.0.1.21")
     host.start()
-    until("the new address", lambda: describe(api, made)["Hsms"][0]["EniIp"] == "10.0.1.20")
+    wait_for("the new address", lambda: describe(api, made)["Hsms"][0]["EniIp"] == "10.0.1.20")
     tool("configure-cli", "-a", "10.0.1.20")
 
     # Today's agent takes the running HSM over, and then starts it without a control plane.
     host.kill_agent()
     host.program = STRONGROOM
     host.start()
-    until("its record", host.supervised)
+    wait_for("its record", host.supervised)
     control.stop()
     restarted_hsm()
     assert keys() == ["one"]
@@ -68,4 +69,4 @@ try:
 finally:
     control.kill()
     end_hosts([host])
-print("released_hosts: done")
+finish("released_hosts")

@@ -7,17 +7,13 @@ Environment, beside that of region.py: S3, the command that starts the server.
 import http.server
 import re
 import shutil
-import sys
 import threading
-from pathlib import Path
 from unittest import mock
 
 import forms
-from aws import run
+from aws import run_aws
+from harness import case, finish, strongroom, wait_for
 from region import *
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cases import case, finish
 
 EAST, WEST = "sr-east-1", "sr-west-1"
 FLEET = os.path.join(DIR, "fleet")
@@ -100,13 +96,13 @@ try:
         deleted, = set(ids) - {newest}
         east.delete_backup(BackupId=deleted)
         record = lambda: s3.get_object(Bucket="east", Key=f"backups/records/{deleted}.json")["Body"]
-        until("its record", lambda: s3.list_objects_v2(Bucket="east", Prefix=f"backups/records/{deleted}")["KeyCount"]
+        wait_for("its record", lambda: s3.list_objects_v2(Bucket="east", Prefix=f"backups/records/{deleted}")["KeyCount"]
               and json.load(record())["is_deleted"])
         control.stop()
         write_region_file("rebuilt", EAST, {"fleet": FLEET, "bucket": bucket("east")})
         control = Control(site="rebuilt")
         states = lambda: {it["BackupId"]: it["BackupState"] for it in east.describe_backups(Filters={"backupIds": ids})["Backups"]}
-        until("the stored backups", lambda: states() == {newest: "READY", deleted: "PENDING_DELETION"})
+        wait_for("the stored backups", lambda: states() == {newest: "READY", deleted: "PENDING_DELETION"})
         control.stop()
         control = Control(site="east")
         east.restore_backup(BackupId=deleted)
@@ -114,13 +110,13 @@ try:
     # To another region, by its bucket.
     with case("copy_to_another_region"):
         east.copy_backup_to_region(DestinationRegion=WEST, BackupId=newest)
-        until("the letter", lambda: any(name.endswith(".json") for name in objects("west")))
+        wait_for("the letter", lambda: any(name.endswith(".json") for name in objects("west")))
         control.stop()
         control = Control(**ON_WEST)
         west = client(region=WEST, listen=ON_WEST["listen"])
-        copy, = until("the copy", lambda: west.describe_backups(Filters={"states": ["READY"]})["Backups"])
+        copy, = wait_for("the copy", lambda: west.describe_backups(Filters={"states": ["READY"]})["Backups"])
         assert copy["SourceBackup"] == newest
-        until("the end of the letter", lambda: objects("west") == [copy["BackupId"]])
+        wait_for("the end of the letter", lambda: objects("west") == [copy["BackupId"]])
         control.stop()
         assert "as a noncurrent version" in logged(), "a bucket with versions keeps what is deleted"
 
@@ -128,8 +124,8 @@ try:
     with case("events_validate"):
         control = Control(site="east")
         arn = f"arn:aws:cloudtrail:{EAST}:111122223333:trail/strongroom"
-        check = lambda: run(f"cloudtrail validate-logs --verbose --trail-arn {arn} --start-time 2026-01-01T00:00:00Z",
-                            region=EAST, s3=ENDPOINT)
+        check = lambda: run_aws(f"cloudtrail validate-logs --verbose --trail-arn {arn} --start-time 2026-01-01T00:00:00Z",
+                                region=EAST, s3=ENDPOINT)
         status, said, words = check()
         assert status == 0 and "INVALID" not in said and re.search(r"([1-9]\d*)/\1 log files valid", said), (said, words)
         lost = re.search(r"Log file\ts3://trail/(\S+)\tvalid", said)[1]
@@ -149,7 +145,7 @@ try:
             control = Control(site="east")
             east.describe_clusters()
             digests = f"{place['prefix']}/AWSLogs/111122223333/CloudTrail-Digest/"
-            until("a digest", lambda: s3.list_objects_v2(Bucket=place["name"], Prefix=digests).get("Contents"))
+            wait_for("a digest", lambda: s3.list_objects_v2(Bucket=place["name"], Prefix=digests).get("Contents"))
             status, said, words = check()
             assert status == 0 and "INVALID" not in said + words and "1/1 digest files valid" in said, (said, words)
             control.stop()
@@ -189,7 +185,7 @@ try:
         earlier = len(logged())
         east.create_hsm(ClusterId=cluster, AvailabilityZone=EAST + "a")
         until_hsms(east, cluster, 3)
-        until("an attempt to store the backup", lambda: "backup failed" in logged()[earlier:])
+        wait_for("an attempt to store the backup", lambda: "backup failed" in logged()[earlier:])
         ready = east.describe_backups(Filters={"states": ["READY"], "clusterIds": [cluster]})["Backups"]
         assert sorted(backup["BackupId"] for backup in ready) == ids, ready
 finally:

@@ -14,6 +14,7 @@ from calls import RandomCalls
 from comparison import Comparison
 from cryptoki import Module
 from differences import ROWS
+from harness import finish
 from mechanisms import MechanismCalls
 from misuse import NEVER_SUCCEED, MisuseCalls
 
@@ -70,3 +71,4 @@ def main(their_path, our_path, page, first_seed, end_seed, steps, *options):
 
 
 main(*sys.argv[1:])
+finish("main")

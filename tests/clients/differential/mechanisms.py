@@ -4,13 +4,13 @@ Nothing here selects mechanisms. One that never succeeds in both modules fails t
 """
 
 import re
-import subprocess
 from ctypes import byref, c_ulong
 
 import templates
 from calls import BOTH_OK, IV, OAEP, gcm
 from comparison import OURS, ObjectPair
 from cryptoki import NUMBERS, ulong
+from harness import run
 
 FUNCTIONS = ["GENERATE", "GENERATE_KEY_PAIR", "DIGEST", "SIGN", "VERIFY", "ENCRYPT", "DECRYPT", "WRAP", "UNWRAP", "DERIVE"]
 HASHES = ["MD5", "SHA_1", "SHA224", "SHA256", "SHA384", "SHA512"]
@@ -43,7 +43,7 @@ def parameter(name):
 
 def curves():
     """CKA_EC_PARAMS by name. The Oakley groups have no identifier."""
-    ecparam = lambda *arguments: subprocess.check_output(["openssl", "ecparam", *arguments])
+    ecparam = lambda *arguments: run("openssl", "ecparam", *arguments, text=False)
     names = re.findall(r"^  (?!Oakley)([\w-]+) *:", ecparam("-list_curves").decode(), re.MULTILINE)
     named = {name: ecparam("-name", name, "-outform", "DER") for name in names}
     return named | {"explicit": ecparam("-name", "prime256v1", "-param_enc", "explicit", "-outform", "DER")}

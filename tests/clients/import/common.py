@@ -2,24 +2,17 @@
 
 import json
 import os
-import subprocess
 from pathlib import Path
 
 import PyKCS11 as p11
+from harness import attempt
 
 # The target is a cluster of personality `cloudhsm`, or a local token.
 IS_CLUSTER = ":" in os.environ["CLOUDHSM_PIN"]
 
 
-def sh(script, fails=False):
-    # A session of its own has no terminal to ask for a password on.
-    ran = subprocess.run(["bash", "-ec", script], capture_output=True, text=True, start_new_session=True)
-    assert ran.returncode == int(fails), (script, ran.stdout[-500:], ran.stderr[-500:])
-    return ran.stderr + ran.stdout if fails else ran.stdout
-
-
 def report(arguments):
-    ran = subprocess.run(f"strongroom import {arguments} --json", shell=True, capture_output=True, start_new_session=True)
+    ran = attempt("import", *arguments.split(), "--json")
     assert ran.stdout, ran.stderr
     lines = json.loads(ran.stdout)["objects"]
     assert ran.returncode == ("refused" in statuses(lines)), ran.stderr

@@ -6,9 +6,10 @@ import re
 from pathlib import Path
 
 import PyKCS11 as p11
-from common import find, line, log_in, refusals, report, sh, statuses
+from common import find, line, log_in, refusals, report, statuses
+from harness import finish, shell
 
-sh("""
+shell("""
 mkdir -p pem/site p12 bad nss; echo 'pässword ' > password; echo changeit > java; ln -s .. pem/site/circle
 ec="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
 openssl req -x509 $ec -keyout ca.key -subj '/CN=Test CA' -out ca.crt
@@ -70,13 +71,13 @@ find(session, p11.CKO_CERTIFICATE, label="Test CA")
 find(session, p11.CKO_SECRET_KEY, label="aes", key_type=p11.CKK_AES, value_len=32, encrypt=True, wrap=False)
 assert line(done, "hmac", "secret key")["tested-by"] == "HMAC"
 assert line(done, "x25519")["tested-by"] == "public key"
-assert line(done, "nss")["id"] in sh("certutil -K -d nss")
+assert line(done, "nss")["id"] in shell("certutil -K -d nss")
 
 key = find(session, p11.CKO_PRIVATE_KEY, label="site/web", sensitive=True, extractable=False, local=False)
 Path("signature").write_bytes(bytes(session.sign(key, b"changeit\n", p11.Mechanism(p11.CKM_SHA256_RSA_PKCS))))
-sh("openssl dgst -sha256 -prverify web.key -signature signature java")
+shell("openssl dgst -sha256 -prverify web.key -signature signature java")
 # Java lists a private key only if a certificate has its id.
-assert "site/web, PrivateKeyEntry" in sh("""
+assert "site/web, PrivateKeyEntry" in shell("""
 printf 'name = hsm\nlibrary = %s\n' $STRONGROOM_PKCS11 > java.cfg
 keytool -list -keystore NONE -storetype PKCS11 -addprovider SunPKCS11 -providerarg java.cfg -storepass:env CLOUDHSM_PIN""")
 
@@ -84,20 +85,20 @@ keytool -list -keystore NONE -storetype PKCS11 -addprovider SunPKCS11 -providera
 assert not refusals(report("pkcs12 twice.p12 --password-file java --apply"))
 assert "imported" not in statuses(report("pkcs12 twice.p12 --password-file java --apply"))
 for alias in ["first", "second"]:
-    assert "CERTIFICATE REQUEST" in sh(f"keytool -certreq -alias {alias} -keystore NONE -storetype PKCS11 "
-                                       "-addprovider SunPKCS11 -providerarg java.cfg -storepass:env CLOUDHSM_PIN")
+    assert "CERTIFICATE REQUEST" in shell(f"keytool -certreq -alias {alias} -keystore NONE -storetype PKCS11 "
+                                          "-addprovider SunPKCS11 -providerarg java.cfg -storepass:env CLOUDHSM_PIN")
 
 # A certificate that comes later finds its key in the cluster.
-sh("openssl req -x509 -key pem/sec1.pem -subj /CN=later -out later.crt")
+shell("openssl req -x509 -key pem/sec1.pem -subj /CN=later -out later.crt")
 assert line(report("files later.crt --apply"), "sec1", "certificate")["id"] == line(done, "sec1")["id"]
 
 report("files ca.key --label named --id 0A:0b --extractable --apply")
 find(session, p11.CKO_PRIVATE_KEY, label="named", id=[10, 11], extractable=True)
-sh("cp ca.key copy.key")
+shell("cp ca.key copy.key")
 assert line(report("files ca.key copy.key --label named --id 0A:0b"), "named")["notes"] == [
     "copy.key has the same key, which is stored only once", "the cluster's key is extractable, and stays so"]
 assert statuses(report("files legacy.key legacy.crt --label named --id 0x0a0b --apply")) == {"refused"}
-assert "have 2" in sh("strongroom import files ca.key web.key --label both", fails=True)
+assert "have 2" in shell("strongroom import files ca.key web.key --label both", code=1)
 
 reasons = refusals(report("files bad p12/java.p12 --password-file password --apply"))
 expected = {"cut.p12": "cut short", "altered.p12": "damaged", "line.pem": "damaged", "brainpool": "curve",
@@ -107,7 +108,7 @@ assert reasons.keys() == expected.keys() and all(words in reasons[name] for name
 # An ordinary user's limit of locked memory is enough. With less, it warns.
 limited = "setpriv --bounding-set -ipc_lock,-sys_resource prlimit --memlock={} strongroom import files p12/java.p12"
 for limit, warns in [(8 << 20, False), (1 << 20, True)]:
-    assert ("ulimit -l" in sh(limited.format(limit) + " --password-file java 2>&1")) == warns
+    assert ("ulimit -l" in shell(limited.format(limit) + " --password-file java 2>&1")) == warns
 
 # At a terminal it asks without echo. By then it has locked memory, and allows no core dump.
 child, terminal = pty.fork()
@@ -125,7 +126,8 @@ def read_until(words):
 read_until(b"java.p12: ")
 flags = re.findall(r"\[(?:heap|stack)\].*?VmFlags:(.*?)\n", Path(f"/proc/{child}/smaps").read_text(), re.S)
 assert len(flags) >= 2 and all("lo" in it.split() for it in flags), flags
-sh(f"grep -E 'core file size +0 +0' /proc/{child}/limits")
+shell(f"grep -E 'core file size +0 +0' /proc/{child}/limits")
 os.write(terminal, b"changeit\n")
 assert b"changeit" not in read_until(b"0 new, 8 already present")
 assert os.waitpid(child, 0)[1] == 0
+finish("files")

@@ -7,7 +7,8 @@ import shutil
 from pathlib import Path
 
 import PyKCS11 as p11
-from common import find, line, log_in, refusals, report, sh
+from common import find, line, log_in, refusals, report
+from harness import finish, shell
 
 FIXED = Path(__file__).parents[3] / "fuzz/src/fixed"
 LEGACY = "-provider default -provider legacy"
@@ -18,21 +19,21 @@ GENERATORS = {
     "rsa": "openssl genrsa 1024",
     "pss": "openssl genpkey -quiet -algorithm RSA-PSS -pkeyopt rsa_keygen_bits:1024",
 }
-sh("mkdir in; echo changeit > password; echo 'pässword' > other; echo different > key-password")
+shell("mkdir in; echo changeit > password; echo 'pässword' > other; echo different > key-password")
 # The id of each file's key. The keys differ, because the importer lists a repeated one only once.
 expected = {}
 
 
 def key_id(path):
     """The SHA-1 of the modulus or point that OpenSSL reads."""
-    text = sh(f"openssl pkey -in {path} -text_pub -noout")
+    text = shell(f"openssl pkey -in {path} -text_pub -noout")
     digits = re.search(r"(?:Modulus|pub):\n((?: +.*\n)+)", text)[1]
     return hashlib.sha1(bytes.fromhex(re.sub(r"\W", "", digits)).removeprefix(b"\0")).hexdigest()
 
 
 def ssh_key_id(path):
     """The same for ssh-keygen: either is the last field of the public key."""
-    rest = base64.b64decode(sh(f"ssh-keygen -y -P changeit -f {path}").split()[1])
+    rest = base64.b64decode(shell(f"ssh-keygen -y -P changeit -f {path}").split()[1])
     while rest:
         end = 4 + int.from_bytes(rest[:4], "big")
         field, rest = rest[4:end], rest[end:]
@@ -42,7 +43,7 @@ def ssh_key_id(path):
 def write(name, command, algorithm="ec"):
     """Has `command`, which ends with its option for the output file, convert a new key.pem."""
     path = "in/" + name.replace(" ", "")
-    sh(f"{GENERATORS[algorithm]} > key.pem; {command} {path}")
+    shell(f"{GENERATORS[algorithm]} > key.pem; {command} {path}")
     expected[path] = key_id("key.pem")
 
 
@@ -76,7 +77,7 @@ for form in ["PVK -pvk-none", "PVK -pvk-weak", "PVK -pvk-strong", "MSBLOB"]:
 HEDERA = "3030020100300706052b8104000a04220420e35cdead4ecfc419ecb9bbaa74fd1c3a93be86f0f8c2e94f8192d054e6a0a089"
 HEDERA_PUBLIC = "3036301006072a8648ce3d020106052b8104000a032200035b2a9f7c8cc549d712b46b6ee633bbe27c7a013df39fb1c5bd2814b1dba3ff9f"
 Path("hedera.pub").write_bytes(bytes.fromhex(HEDERA_PUBLIC))
-point = base64.b64decode("".join(sh("openssl ec -pubin -inform DER -in hedera.pub -conv_form uncompressed").split("-----")[2].split()))[-65:]
+point = base64.b64decode("".join(shell("openssl ec -pubin -inform DER -in hedera.pub -conv_form uncompressed").split("-----")[2].split()))[-65:]
 for name, content in [("der", bytes.fromhex(HEDERA)), ("txt", f"{HEDERA}\r\n".encode("utf-8-sig")), ("key", f"0x{HEDERA.upper()}".encode())]:
     Path(f"hedera.{name}").write_bytes(content)
     assert list(private_keys(report(f"files hedera.{name}")).values()) == [hashlib.sha1(point).hexdigest()]
@@ -84,7 +85,7 @@ for name, content in [("der", bytes.fromhex(HEDERA)), ("txt", f"{HEDERA}\r\n".en
 # From OpenSSL 4 with -pbmac1_pbkdf2, and its default form of ML-KEM. Debian's is too old for both.
 expected[shutil.copy(FIXED / "pbmac1.p12", "in")] = key_id(FIXED / "ca.p8")
 expected[shutil.copy(FIXED / "ml_kem_512.p8", "in")] = "d760830256da8498818840a4fbcec1b629440486"
-sh(f"ssh-keygen -i -f {FIXED}/rsa.sshcom > key.pem")
+shell(f"ssh-keygen -i -f {FIXED}/rsa.sshcom > key.pem")
 expected[shutil.copy(FIXED / "rsa.sshcom", "in")] = key_id("key.pem")
 
 # OpenSSL 1.0 read a UTF-8 password as Latin-1.
@@ -98,14 +99,14 @@ Path("in/no-null").write_bytes(b"\x30\x82" + len(content).to_bytes(2, "big") + c
 assert key_id("in/no-null") == expected["in/no-null"]
 
 ssh_options = ["-t rsa -b 1024", "-t ecdsa -b 256", "-t ecdsa -b 384 -N ''", "-t ecdsa -b 521", "-t ed25519 -N ''"]
-for options in ssh_options + [f"-t ed25519 -Z {it}" for it in sh("ssh -Q cipher").split()]:
+for options in ssh_options + [f"-t ed25519 -Z {it}" for it in shell("ssh -Q cipher").split()]:
     path = "in/ssh" + re.sub(r"\W+", "-", options)
-    sh(f"ssh-keygen -q -a 1 -N changeit {options} -f {path}")
+    shell(f"ssh-keygen -q -a 1 -N changeit {options} -f {path}")
     expected[path] = ssh_key_id(path)
 
 write("pss-traditional", "openssl rsa -in key.pem -traditional -out", "pss")
 write("pss", "cp key.pem", "pss")
-sh("openssl req -x509 -key in/pss -subj /CN=ca -out pss.crt; openssl crl2pkcs7 -nocrl -certfile pss.crt -outform DER -out in/ca.p7b")
+shell("openssl req -x509 -key in/pss -subj /CN=ca -out pss.crt; openssl crl2pkcs7 -nocrl -certfile pss.crt -outform DER -out in/ca.p7b")
 
 to_java = f"""openssl req -x509 -key key.pem -subj /CN=java -out java.crt
 openssl pkcs12 -export -inkey key.pem -in java.crt -name java -passout file:password -out java.p12
@@ -113,7 +114,7 @@ openssl pkcs12 -export -inkey key.pem -in java.crt -name java -passout file:pass
 jceks = "-J-Djdk.jceks.iterationCount=10000 -storetype jceks"
 write("java.jks", f"{to_java} -destalias jks -destkeypass different -storetype jks -keystore")
 write("java.jceks", f"{to_java} -destalias jceks {jceks} -keystore")
-sh(f"""
+shell(f"""
 {KEYTOOL} -importcert -keystore in/java.jks -alias trusted -file {FIXED}/leaf.der
 {KEYTOOL} {jceks} -keystore in/java.jceks -genseckey -keypass changeit -alias des3 -keyalg DESede
 {KEYTOOL} {jceks} -keystore in/java.jceks -genseckey -keypass changeit -alias hmac -keyalg HmacSHA256 -keysize 256
@@ -140,7 +141,7 @@ find(session, p11.CKO_PRIVATE_KEY, label="pss-traditional", decrypt=False)
 key = find(session, p11.CKO_PRIVATE_KEY, label="pss", decrypt=False)
 mechanism = p11.RSA_PSS_Mechanism(p11.CKM_SHA256_RSA_PKCS_PSS, p11.CKM_SHA256, p11.CKG_MGF1_SHA256, 32)
 Path("signature").write_bytes(bytes(session.sign(key, b"changeit\n", mechanism)))
-sh("openssl dgst -sha256 -prverify in/pss -signature signature password")
+shell("openssl dgst -sha256 -prverify in/pss -signature signature password")
 try:
     session.sign(key, b"data", p11.Mechanism(p11.CKM_SHA256_RSA_PKCS))
     raise AssertionError("an RSA-PSS key signed with PKCS#1 v1.5")
@@ -157,10 +158,10 @@ for path, message in reasons(expected).items():
     form = {"pem": "traditional PEM", "der": "PKCS#8", "p12": "PKCS#12"}[path[-3:]]
     assert form in message and not re.search("damaged|password", message), message
     command = message.split("`")[1].replace("FILE", path).replace("KEY.pem", "converted")
-    sh(f"{command} -passin pass:changeit -passout pass:changeit; mv converted {path}")
+    shell(f"{command} -passin pass:changeit -passout pass:changeit; mv converted {path}")
 assert private_keys(report(f"files {' '.join(expected)} {PASSWORDS}")) == expected
 
-sh("""
+shell("""
 openssl genpkey -algorithm ed448 > ed448; openssl genrsa -primes 3 1024 > primes; openssl genrsa 512 > 512
 openssl ecparam -genkey -name brainpoolP320r1 -param_enc explicit > curve
 openssl dsaparam -genkey -noout 1024 > DSA
@@ -175,3 +176,4 @@ rounds = blob.index(b"bcrypt") + 6 + 4 + 4 + 16
 slow = base64.encodebytes(blob[:rounds] + b"\xff" * 4 + blob[rounds + 4:]).decode()
 Path("FILE").write_text(f"-----BEGIN OPENSSH PRIVATE KEY-----\n{slow}-----END OPENSSH PRIVATE KEY-----\n")
 assert "4294967295 bcrypt rounds" in reasons(["FILE"])["FILE"]
+finish("formats")

@@ -4,7 +4,8 @@ import os
 from pathlib import Path
 
 import PyKCS11 as p11
-from common import IS_CLUSTER, find, line, log_in, refusals, report, sh, statuses, template
+from common import IS_CLUSTER, find, line, log_in, refusals, report, statuses, template
+from harness import finish, shell
 
 MODULE = os.environ["SOFTHSM2_MODULE"]
 P256 = bytes.fromhex("06082a8648ce3d030107")
@@ -13,7 +14,7 @@ PAIRS = {"rsa": (1, p11.CKM_SHA256_RSA_PKCS), "p384": (2, p11.CKM_ECDSA), "ed": 
          "brainpool256": (0x14, p11.CKM_ECDSA)}
 
 os.environ["SOFTHSM2_CONF"] = "softhsm2.conf"
-sh(f"""
+shell(f"""
 mkdir tokens; echo "directories.tokendir = $PWD/tokens" > softhsm2.conf
 echo 1234 > user.pin; printf '\\xef\\xbb\\xbfso-secret\\r\\n' > so.pin; echo 9999 > other.pin
 softhsm2-util --module {MODULE} --init-token --free --label app --pin 1234 --so-pin so-secret
@@ -46,11 +47,11 @@ for twin in [DATA, DATA[::-1]]:
     create(p11.CKO_SECRET_KEY, key_type=p11.CKK_GENERIC_SECRET, label="twin", value=twin, sign=True)
 
 STORE = "find tokens -type f -printf '%p %T@ ' -exec sha256sum {} ';' | sort"
-store, new = sh(STORE), log_in()
+store, new = shell(STORE), log_in()
 objects = len(new.findObjects())
 assert "PIN" in refusals(report("softhsm2 --tokens tokens --pin-file other.pin"))["token app"]
-assert "directories.tokendir" in sh("strongroom import softhsm2 --tokens .", fails=True)
-assert '["app"]' in sh("strongroom import softhsm2 --tokens tokens --token ap", fails=True)
+assert "directories.tokendir" in shell("strongroom import softhsm2 --tokens .", code=1)
+assert '["app"]' in shell("strongroom import softhsm2 --tokens tokens --token ap", code=1)
 
 dry = report("softhsm2 --tokens tokens --pin-file so.pin")
 assert len(new.findObjects()) == objects
@@ -68,7 +69,7 @@ again = report("softhsm2 --tokens tokens --pin-file user.pin --apply")
 assert statuses(again) == {"present", "refused"}
 assert [it["key-reference"] for it in again] == [it["key-reference"] for it in done]
 assert len(new.findObjects()) == objects + len(imported)
-assert sh(STORE) == store
+assert shell(STORE) == store
 
 for label, (number, mechanism) in PAIRS.items():
     key = find(new, p11.CKO_PRIVATE_KEY, label=label, id=[number], local=False, extractable=False, never_extractable=False)
@@ -89,7 +90,7 @@ except p11.PyKCS11Error as error:
 
 # A second token with its own PIN and a name that is taken, and a damaged file.
 damaged = next(it for it in Path("tokens").glob("*/*.object") if b"exposed" in it.read_bytes())
-sh(f"""
+shell(f"""
 softhsm2-util --module {MODULE} --init-token --free --label other --pin 9999 --so-pin 99999
 tool="pkcs11-tool --module {MODULE} --token-label other --login --pin 9999 --keypairgen --key-type EC:prime256v1"
 $tool --label p384 --id 02; $tool --label fresh --id 09; truncate -s -3 {damaged}
@@ -97,3 +98,4 @@ $tool --label p384 --id 02; $tool --label fresh --id 09; truncate -s -3 {damaged
 both = report("softhsm2 --tokens tokens --pin-file user.pin --pin-file other.pin --apply")
 assert "same label and id" in refusals(both)["p384"] and "damaged" in refusals(both)[damaged.name]
 assert {it["label"] for it in both if it["status"] == "imported"} == {"fresh"}
+finish("softhsm2")

@@ -13,8 +13,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from harness import shell, strongroom
 from kmip.core import enums
-from ttlv import AES_256, SYMMETRIC_KEY, Client, add_client, address, attribute, decode, fields, name_attribute, one, strongroom
+from ttlv import AES_256, SYMMETRIC_KEY, Client, add_client, address, attribute, connect_when_listening, decode, fields, name_attribute, one
 
 ROUNDS, SECONDS, CONNECTIONS, BATCH = 3, 1.5, 4, 50
 SIDES = {"strongroom": os.environ["STRONGROOM_KMIP"], "pykmip": sys.argv[1]}
@@ -78,8 +79,8 @@ def logins():
 def start_pykmip():
     host, port = address(SIDES["pykmip"])
     Path("pykmip/policies").mkdir(parents=True)
-    subprocess.run(f"openssl req -x509 -newkey rsa:2048 -noenc -subj /CN=pykmip -addext subjectAltName=IP:{host} -keyout client.key "
-                   "-out client.crt && cp client.crt ca.crt", shell=True, check=True, cwd="pykmip", capture_output=True)
+    shell(f"openssl req -x509 -newkey rsa:2048 -noenc -subj /CN=pykmip -addext subjectAltName=IP:{host} -keyout client.key "
+          "-out client.crt && cp client.crt ca.crt", cwd="pykmip")
     here = Path("pykmip").resolve()
     settings = {"hostname": host, "port": port, "certificate_path": here / "client.crt", "key_path": here / "client.key",
                 "ca_path": here / "ca.crt", "auth_suite": "TLS1.2", "policy_path": here / "policies", "enable_tls_client_auth": False,
@@ -91,16 +92,10 @@ def start_pykmip():
 
 
 def active_key(side):
-    for _ in range(300):
-        try:
-            client = connect(side)
-        except ConnectionRefusedError:
-            time.sleep(0.1)
-            continue
-        key = client.create(attribute("Cryptographic Usage Mask", 12))
-        client.on(key, "ACTIVATE")
-        return key
-    raise AssertionError(f"{side} does not listen")
+    client = connect_when_listening(side, SIDES[side], minor=2)
+    key = client.create(attribute("Cryptographic Usage Mask", 12))
+    client.on(key, "ACTIVATE")
+    return key
 
 
 add_client("strongroom", "--may-fetch")

@@ -3,14 +3,14 @@
 import contextlib
 import subprocess
 import sys
-import time
 import uuid
 from pathlib import Path
 
 import boto3
 import botocore.config
 import botocore.exceptions
-from ttlv import Client, add_client, address, name_attribute, strongroom
+from harness import finish, run, strongroom, wait_for
+from ttlv import Client, add_client, address, name_attribute
 
 HOST, HERE, FSID = sys.argv[1], Path.cwd(), uuid.uuid4()
 add_client("rgw", "--may-fetch")
@@ -53,13 +53,14 @@ def command(line):
     return [program, "-c", "ceph.conf", *words]
 
 
-def run(line):
-    subprocess.run(command(line), check=True, timeout=120, stdout=subprocess.DEVNULL)
-
-
 def start(line):
     daemon = daemons.enter_context(subprocess.Popen(command(line)))
     daemons.callback(daemon.kill)
+
+
+def create_bucket():
+    with contextlib.suppress(botocore.exceptions.EndpointConnectionError):
+        return s3.create_bucket(Bucket="records")
 
 
 def is_refused(call, **named):
@@ -72,23 +73,20 @@ def is_refused(call, **named):
 
 with contextlib.ExitStack() as daemons:
     Path("osd").mkdir()
-    run("ceph-mon --mkfs -i a")
+    run(*command("ceph-mon --mkfs -i a"), timeout=120)
     start("ceph-mon -f -i a")
-    run(f"/usr/bin/ceph osd new {FSID}")
-    run(f"ceph-osd --mkfs -i 0 --osd-uuid {FSID}")
+    run(*command(f"/usr/bin/ceph osd new {FSID}"), timeout=120)
+    run(*command(f"ceph-osd --mkfs -i 0 --osd-uuid {FSID}"), timeout=120)
     start("ceph-osd -f -i 0")
-    run("radosgw-admin user create --uid app --display-name app --access-key app --secret secret")
+    run(*command("radosgw-admin user create --uid app --display-name app --access-key app --secret secret"), timeout=120)
     start("radosgw -f")
     s3 = boto3.client("s3", "default", endpoint_url=f"http://{HOST}:7480", aws_access_key_id="app", aws_secret_access_key="secret",
                       config=botocore.config.Config(proxies={}, retries={"total_max_attempts": 1}, request_checksum_calculation="when_required"))
-    for _ in range(120):
-        with contextlib.suppress(botocore.exceptions.EndpointConnectionError):
-            s3.create_bucket(Bucket="records")
-            break
-        time.sleep(0.5)
+    wait_for("the gateway makes a bucket", create_bucket)
     where = {"Bucket": "records", "Key": "patient"}
     s3.put_object(**where, Body=b"blood group AB", ServerSideEncryption="aws:kms", SSEKMSKeyId="bucket-key")
     assert s3.get_object(**where)["Body"].read() == b"blood group AB"
     assert is_refused(s3.put_object, **where, Body=b"", ServerSideEncryption="aws:kms", SSEKMSKeyId="another-key")
     strongroom("kmip", "client", "remove", "rgw")
     assert is_refused(s3.get_object, **where)
+finish("ceph")

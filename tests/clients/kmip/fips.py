@@ -1,5 +1,6 @@
 """In FIPS mode the HSM makes every GCM IV."""
 
+from harness import finish
 from kmip.core import enums
 from ttlv import ACTIVE, Client, add_client, fields, one, refusal
 
@@ -9,3 +10,4 @@ key, given = app.create(ACTIVE), fields(cryptographic_parameters=fields(block_ci
 for iv in [bytes(range(12)), bytes(12)]:
     assert refusal(app.on, key, "ENCRYPT", *given, iv_counter_nonce=iv).reason == "INVALID_FIELD"
 assert one(app.on(key, "DECRYPT", given[0], *app.on(key, "ENCRYPT", *given)[1:]), "DATA") == b"text"
+finish("fips")

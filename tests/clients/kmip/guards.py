@@ -11,6 +11,7 @@ import urllib.request
 from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from harness import case, execute, failure, finish, shell, strongroom, wait_for
 from kmip.core import enums
 from ttlv import (
     ACTIVE,
@@ -25,15 +26,13 @@ from ttlv import (
     add_client,
     address,
     attribute,
+    connect_when_listening,
     encode,
-    eventually,
     every,
     fields,
     name_attribute,
     one,
     refusal,
-    sh,
-    strongroom,
     version,
 )
 
@@ -49,9 +48,7 @@ def wrapped_by(key):
 
 
 def as_gateway(line):
-    ran = subprocess.run(["cloudhsm-cli", *line.split()], capture_output=True, text=True, check=False,
-                         env={**os.environ, "CLOUDHSM_PIN": os.environ["STRONGROOM_KMIP_PIN"]})
-    return json.loads(ran.stdout)
+    return json.loads(execute("cloudhsm-cli", *line.split(), env={"CLOUDHSM_PIN": os.environ["STRONGROOM_KMIP_PIN"]}).stdout)
 
 
 def groups_see_only_their_own_objects():
@@ -61,12 +58,12 @@ def groups_see_only_their_own_objects():
     for operation in ["GET", "GET_ATTRIBUTES", "ACTIVATE", "DESTROY", "REKEY"]:
         for identifier in [key, f"../db/{key}", "1", "x" * 5000]:
             assert refusal(app.on, identifier, operation).reason == "ITEM_NOT_FOUND"
-    assert "--may-fetch" in strongroom("kmip", "client", "add", "x", "--group", "db", "--out", "x", fails=True)
-    assert "never changes" in strongroom("kmip", "client", "add", "x", "--group", "app", "--may-fetch", "--out", "x", fails=True)
-    assert "invalid name" in strongroom("kmip", "client", "add", "a/b", "--out", "x", fails=True)
-    assert "exists" in strongroom("kmip", "client", "add", "db", "--out", "x", fails=True)
+    assert "--may-fetch" in failure("kmip", "client", "add", "x", "--group", "db", "--out", "x")
+    assert "never changes" in failure("kmip", "client", "add", "x", "--group", "app", "--may-fetch", "--out", "x")
+    assert "invalid name" in failure("kmip", "client", "add", "a/b", "--out", "x")
+    assert "exists" in failure("kmip", "client", "add", "db", "--out", "x")
     assert not Path("x").exists()
-    assert "kmip/" not in sh("cloudhsm-cli key list")
+    assert "kmip/" not in shell("cloudhsm-cli key list")
 
 
 def a_use_only_client_gets_no_key():
@@ -93,7 +90,7 @@ def each_fetch_is_audited():
     reference = as_gateway(f"key list --filter attr.label=kmip/db/{key}")["data"]["matched_keys"][0]["key-reference"]
     for _ in range(3):
         db.value(key)
-    eventually(lambda: strongroom("audit", "query", "--key", reference, "--command", "wrap-key").count("\n") == 3)
+    wait_for("three fetches are audited", lambda: strongroom("audit", "query", "--key", reference, "--command", "wrap-key").count("\n") == 3)
     assert strongroom("audit", "query", "--key", key, "--command", "wrap-key").count("\n") == 3
     strongroom("audit", "export", "--archive", "archive")
     assert f"kmip/db/{key}" in strongroom("report", "archive", "--json")
@@ -180,10 +177,10 @@ def bad_messages_get_an_error_at_once():
 
 def certificates_come_from_requests_or_from_the_client():
     Path("own").mkdir()
-    sh("openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=x -keyout own/client.key -out own.csr")
+    shell("openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=x -keyout own/client.key -out own.csr")
     add_client("own", "--csr", "own.csr")
     Path("self").mkdir()
-    sh("openssl req -x509 -newkey rsa:2048 -noenc -subj /CN=db -keyout self/client.key -out self/client.crt")
+    shell("openssl req -x509 -newkey rsa:2048 -noenc -subj /CN=db -keyout self/client.key -out self/client.crt")
     shutil.copy("db/ca.crt", "self")
     stranger = Client("self")
     assert refusal(stranger.locate).reason == "AUTHENTICATION_NOT_SUCCESSFUL"
@@ -199,7 +196,7 @@ def a_removed_client_is_refused_on_every_gateway():
     metrics = f"{address(second)[0]}:{address(second)[1] + 1}"
     with subprocess.Popen(["strongroom", "kmip", "--listen", second, "--metrics", metrics]) as gateway:
         try:
-            clients = [eventually(lambda: Client("replica", at=second)), Client("replica")]
+            clients = [connect_when_listening("replica", second), Client("replica")]
             key = db.create()
             assert clients[0].value(key) == clients[1].value(key)
             strongroom("kmip", "client", "remove", "replica")
@@ -220,7 +217,7 @@ def a_new_connection_costs_no_login():
         # Records are written in batches and in order: once this fetch is there, so are all earlier ones.
         known = fetches()
         db.value(db.create())
-        eventually(lambda: fetches() > known)
+        wait_for("the fetch is audited", lambda: fetches() > known)
         return strongroom("audit", "query", "--command", "CN_LOGIN", "--user", "kmip_gateway").count("\n")
 
     before = logins()
@@ -238,4 +235,6 @@ for check in [groups_see_only_their_own_objects, a_use_only_client_gets_no_key, 
               batches_stop_or_continue_and_pass_identifiers_on, bad_messages_get_an_error_at_once,
               certificates_come_from_requests_or_from_the_client, a_removed_client_is_refused_on_every_gateway,
               a_new_connection_costs_no_login]:
-    check()
+    with case(check.__name__):
+        check()
+finish("guards")

@@ -1,6 +1,7 @@
 """Which idle connections stay open. The check that follows 20 s without a first request is also the hourly one."""
 
-from ttlv import Client, add_client, strongroom
+from harness import finish, strongroom
+from ttlv import Client, add_client
 
 for name in ["mysql", "leaking", "removed"]:
     add_client(name)
@@ -8,3 +9,4 @@ strongroom("kmip", "client", "remove", "removed")
 mysql, leaked, removed = Client("mysql"), [Client("leaking") for _ in range(64)], Client("removed")
 assert leaked[0].reader.read() == removed.reader.read() == b""
 assert mysql.locate() == []
+finish("idle")

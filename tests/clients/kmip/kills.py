@@ -10,7 +10,8 @@ import threading
 import time
 from pathlib import Path
 
-from ttlv import Client, Refused, add_client, name_attribute, strongroom
+from harness import finish, run, strongroom, wait_for
+from ttlv import Client, Refused, add_client, name_attribute
 
 ADDRESSES, ROUNDS = sys.argv[1:3], int(sys.argv[3])
 acknowledged, is_over = {}, threading.Event()
@@ -36,10 +37,8 @@ def store(number):
 
 
 def await_progress():
-    goal, deadline = len(acknowledged) + 30, time.monotonic() + 120
-    while len(acknowledged) < goal:
-        assert time.monotonic() < deadline, "no key is acknowledged"
-        time.sleep(0.01)
+    goal = len(acknowledged) + 30
+    wait_for("more keys are acknowledged", lambda: len(acknowledged) >= goal)
 
 
 def process_of(hsm):
@@ -86,7 +85,8 @@ for key, (name, value) in acknowledged.items():
 # What was stored but not acknowledged is whole too, and no key is without its object.
 lengths = [len(db.value(key)) for key in db.locate()]
 assert set(lengths) == {32, 2000}
-listed = subprocess.run(["cloudhsm-cli", "key", "list", "--max-items", "1", "--filter", "attr.class=secret-key"], check=True,
-                        capture_output=True, env={**os.environ, "CLOUDHSM_PIN": os.environ["STRONGROOM_KMIP_PIN"]})
-assert json.loads(listed.stdout)["data"]["total_key_count"] == lengths.count(32) + 3 * lengths.count(2000)
+listed = run("cloudhsm-cli", "key", "list", "--max-items", "1", "--filter", "attr.class=secret-key",
+             env={"CLOUDHSM_PIN": os.environ["STRONGROOM_KMIP_PIN"]})
+assert json.loads(listed)["data"]["total_key_count"] == lengths.count(32) + 3 * lengths.count(2000)
 print(f"{len(acknowledged)} keys acknowledged and none lost; {len(lengths)} stored; {ROUNDS} leaders and {ROUNDS} gateways killed")
+finish("kills")

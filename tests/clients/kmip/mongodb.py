@@ -4,6 +4,7 @@ import sys
 from pathlib import Path
 
 from bson import CodecOptions
+from harness import finish
 from pymongo import MongoClient
 from pymongo.encryption import Algorithm, ClientEncryption
 from pymongo.errors import EncryptionError
@@ -30,3 +31,4 @@ try:
     raise AssertionError("a use-only client stored a key that it can't read")
 except EncryptionError as refused:
     assert "--may-fetch" in str(refused), refused
+finish("mongodb")

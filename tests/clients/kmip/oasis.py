@@ -1,5 +1,6 @@
 """Runs OASIS's mandatory cases of KMIP 1.4 for the profiles SKLC, SKFF, AKLC and CS. Its argument is their directory."""
 
+import contextlib
 import re
 import sys
 import time
@@ -7,6 +8,7 @@ from datetime import datetime
 from pathlib import Path
 from xml.etree import ElementTree
 
+from harness import case, finish, raises
 from kmip.core import enums
 from ttlv import Client, Date, Enumeration, Interval, Long, add_client, encode, every, one
 
@@ -96,12 +98,8 @@ class Case:
 
 add_client("oasis", "--may-fetch")
 cases = [path for path in sorted(Path(sys.argv[1]).iterdir()) if re.fullmatch(r"(SKLC|SKFF|AKLC|CS-\w+)-M-(\w+-)?\d+-14", path.stem)]
-failed = []
+assert len(cases) == 54 and LEFT_OUT.keys() <= {path.stem for path in cases}, cases
 for path in cases:
-    try:
+    with case(path.stem), raises(AssertionError) if path.stem in LEFT_OUT else contextlib.nullcontext():
         Case(path).run(Client("oasis"))
-    except AssertionError as problem:
-        failed.append(path.stem)
-        print(path.stem, LEFT_OUT.get(path.stem, problem))
-assert failed == list(LEFT_OUT), failed
-print(f"{len(cases) - len(failed)} of {len(cases)} cases pass")
+finish("oasis")

@@ -4,7 +4,7 @@ import os
 import ssl
 from pathlib import Path
 
-from cases import case, finish
+from harness import case, finish
 from kmip.core import enums
 from kmip.pie import objects
 from kmip.pie.client import ProxyKmipClient

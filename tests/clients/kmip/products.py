@@ -8,13 +8,13 @@ import ssl
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from cases import case, finish
+from harness import case, failure, finish, strongroom
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
-from ttlv import Client, add_client, add_product, address, attribute, name_attribute, one, refusal, strongroom
+from ttlv import Client, add_client, add_product, address, attribute, name_attribute, one, refusal
 
 with case("settings_name_the_gateway_and_existing_files"):
-    products = re.search(r"possible values: (.*?)]", strongroom("kmip", "client", "add", "x", "--for", "?", fails=True), re.DOTALL)[1]
+    products = re.search(r"possible values: (.*?)]", failure("kmip", "client", "add", "x", "--for", "?"), re.DOTALL)[1]
     settings = {name: add_product(name, name) for name in products.replace(",", " ").split()}
     for name, text in settings.items():
         assert Path(name, "kmip-settings.txt").read_text() == text
@@ -24,7 +24,7 @@ with case("settings_name_the_gateway_and_existing_files"):
     use_only = {it["product"] for it in json.loads(strongroom("kmip", "client", "list")) if not it["may-fetch"]}
     assert use_only == {"cascade", "ceph-csi", "krill", "openbao", "pykmip", "pymongo"}
     ssl.create_default_context(cadata=Path("cascade/ca.der").read_bytes()).load_cert_chain("mongodb/client.pem")
-    assert "choose another group" in strongroom("kmip", "client", "add", "x", "--for", "mysql", "--group", "krill", fails=True)
+    assert "choose another group" in failure("kmip", "client", "add", "x", "--for", "mysql", "--group", "krill")
 
 with case("mysql_settings_verify_the_gateway"):
     mysql = json.loads(add_product("quoted", "mysql", "--out", 'a "b', "--gateway", "[::1]:7"))

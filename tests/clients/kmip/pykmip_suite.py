@@ -2,12 +2,12 @@
 
 import os
 import re
-import subprocess
 import sys
 from importlib.metadata import version
 from pathlib import Path
 
-from ttlv import add_product, sh
+from harness import execute, finish, shell
+from ttlv import add_product
 
 WRONG_LENGTH = "it declares an RSA key of 1024 bits as 2048"
 FAILURES = {
@@ -22,11 +22,11 @@ FAILURES = {
     "TestProxyKmipClientIntegration::test_register_wrapped_get_destroy": "a key that is wrapped by an object that does not exist",
 }
 
-sh(f"{os.environ['PIP']} --python {sys.executable} download --no-deps --no-binary pykmip pykmip=={version('pykmip')} && tar xf pykmip-*.tar.gz")
+shell(f"{os.environ['PIP']} --python {sys.executable} download --no-deps --no-binary pykmip pykmip=={version('pykmip')} && tar xf pykmip-*.tar.gz")
 Path(".pykmip").mkdir()
 Path(".pykmip/pykmip.conf").write_text(add_product("suite", "pykmip", "--may-fetch"))
 files = [f"kmip/tests/integration/services/test_{name}.py" for name in ["integration", "proxykmipclient"]]
-output = subprocess.run([sys.executable, "-m", "pytest", "-q", *files], cwd=f"pykmip-{version('pykmip')}", env={**os.environ, "HOME": os.getcwd()},
-                        stdout=subprocess.PIPE, text=True, check=False).stdout
+output = execute(sys.executable, "-m", "pytest", "-q", *files, cwd=f"pykmip-{version('pykmip')}", env={"HOME": os.getcwd()}).stdout
 assert set(re.findall(r"^FAILED \S+\.py::(\S+)", output, re.MULTILINE)) == set(FAILURES) and " 28 passed" in output, output
 print(output.splitlines()[-1])
+finish("pykmip_suite")

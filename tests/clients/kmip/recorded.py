@@ -6,7 +6,7 @@ Only the identifiers of objects are replaced.
 
 from pathlib import Path
 
-from cases import case, finish
+from harness import case, finish
 from ttlv import Client, Date, add_product, decode, one
 
 

@@ -5,6 +5,7 @@ import uuid
 
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
+from harness import case, finish
 from kmip.core import enums
 from ttlv import (
     ACTIVE,
@@ -151,5 +152,7 @@ def krill(client):
 
 USE_ONLY = [ceph_csi, krill]
 for product in [*USE_ONLY, percona_mysql_paging, percona_mongodb, mongodb_enterprise, scylladb, vsphere, synology, truenas]:
-    add_client(product.__name__, *([] if product in USE_ONLY else ["--may-fetch"]))
-    product(Client(product.__name__))
+    with case(product.__name__):
+        add_client(product.__name__, *([] if product in USE_ONLY else ["--may-fetch"]))
+        product(Client(product.__name__))
+finish("sequences")

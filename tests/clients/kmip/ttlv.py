@@ -3,16 +3,16 @@
 An item is (tag's name, value). A structure's value is a list of items.
 """
 
+import contextlib
 import json
 import os
 import socket
 import ssl
 import struct
-import subprocess
-import time
 from enum import Enum
 from pathlib import Path
 
+from harness import strongroom, wait_for
 from kmip.core import enums
 
 
@@ -99,28 +99,6 @@ def version(minor, major=1):
 AES_256 = [attribute("Cryptographic Algorithm", enums.CryptographicAlgorithm.AES), attribute("Cryptographic Length", 256)]
 ACTIVE = attribute("Activation Date", Date(1))
 SYMMETRIC_KEY, SECRET_DATA = enums.ObjectType.SYMMETRIC_KEY, enums.ObjectType.SECRET_DATA
-
-
-def sh(line):
-    return subprocess.run(line, shell=True, check=True, capture_output=True, text=True).stdout
-
-
-def eventually(condition):
-    deadline = time.monotonic() + 60
-    while True:
-        try:
-            if result := condition():
-                return result
-        except OSError:
-            pass
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
-
-
-def strongroom(*words, fails=False):
-    ran = subprocess.run(["strongroom", *words], capture_output=True, text=True, check=False)
-    assert (ran.returncode != 0) == fails, ran
-    return ran.stderr if fails else ran.stdout
 
 
 def add_client(name, *options):
@@ -220,3 +198,10 @@ class Client:
 
     def revoke(self, identifier):
         self.on(identifier, "REVOKE", revocation_reason=fields(revocation_reason_code=Enumeration(6)))
+
+
+def connect_when_listening(name, at, **options):
+    def connect():
+        with contextlib.suppress(OSError):
+            return Client(name, at=at, **options)
+    return wait_for(f"{at} listens", connect)

@@ -7,6 +7,7 @@ from pathlib import Path
 from barbican.plugin import kmip_secret_store
 from barbican.plugin.interface import secret_store as interface
 from cryptography.hazmat.primitives import serialization
+from harness import finish
 from ttlv import add_client, address
 
 add_client("barbican", "--may-fetch")
@@ -33,3 +34,4 @@ for kind, value, spec in [(Type.PASSPHRASE, b"passphrase", interface.KeySpec()),
                           (Type.OPAQUE, b"opaque", interface.KeySpec()), (Type.CERTIFICATE, Path("barbican/ca.crt").read_bytes(), interface.KeySpec())]:
     stored = store.store_secret(interface.SecretDTO(kind, base64.b64encode(value), spec, "application/octet-stream"))
     assert read(kind, stored) == value
+finish("with_barbican")

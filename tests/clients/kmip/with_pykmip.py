@@ -5,6 +5,7 @@ import os
 from cryptography.hazmat.primitives import hashes, hmac, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from harness import case, finish
 from kmip.core import enums
 from kmip.core.factories.attributes import AttributeFactory
 from kmip.pie import objects
@@ -100,8 +101,9 @@ def asymmetric(client):
 
 add_client("pykmip", "--may-fetch")
 for minor in range(5):
-    with connect("pykmip", minor) as opened:
+    with case(f"version_1.{minor}"), connect("pykmip", minor) as opened:
         life_cycle(opened, f"key of 1.{minor}")
         if minor in [2, 4]:
             symmetric(opened)
             asymmetric(opened)
+finish("with_pykmip")

@@ -1,6 +1,6 @@
 """Helpers for the tests of personality softhsm2. They run in a scratch directory.
 
-RELEASE is the directory of the built programs, and SOFTHSM2_MODULE is Debian's module.
+SOFTHSM2_MODULE is Debian's module.
 """
 
 import contextlib
@@ -8,15 +8,13 @@ import os
 import re
 import shlex
 import shutil
-import subprocess
-import sys
-import traceback
 from dataclasses import dataclass
 from pathlib import Path
 
 import PyKCS11 as p11
+from harness import case, shell
 
-RELEASE = Path(os.environ["RELEASE"])
+RELEASE = Path(os.environ["STRONGROOM"]).parent
 PIN, SO_PIN = "123456", "87654321"
 NOBODY = "setpriv --reuid 65534 --regid 65534 --clear-groups"
 
@@ -39,14 +37,6 @@ OURS = Implementation("our tool", MODULE, str(RELEASE / "softhsm2/softhsm2-util"
 WITH_DEBIANS_TOOL = Implementation("Debian's tool", MODULE, debians_tool(MODULE))
 
 
-def sh(script, status=0):
-    """Standard output; for a failure that `status` expects, standard error too."""
-    # A session of its own has no terminal to ask for a PIN on.
-    ran = subprocess.run(["bash", "-eo", "pipefail", "-c", script], capture_output=True, text=True, start_new_session=True)
-    assert ran.returncode == status, (script, ran.returncode, ran.stdout[-800:], ran.stderr[-800:])
-    return ran.stdout + ran.stderr if status else ran.stdout
-
-
 def configure(name="tokens", more=""):
     """Makes an empty token directory, and points SOFTHSM2_CONF at it."""
     tokens, conf = Path(name).absolute(), Path(f"{name}.conf").absolute()
@@ -57,11 +47,11 @@ def configure(name="tokens", more=""):
 
 
 def init_token(label, where="--free"):
-    return sh(f"$UTIL --init-token {where} --label {shlex.quote(label)} --pin {PIN} --so-pin {SO_PIN}")
+    return shell(f"$UTIL --init-token {where} --label {shlex.quote(label)} --pin {PIN} --so-pin {SO_PIN}")
 
 
-def tool(label, arguments, run_as="", status=0):
-    return sh(f"{run_as} pkcs11-tool --module $MODULE --token-label {shlex.quote(label)} -l --pin {PIN} {arguments}", status)
+def tool(label, arguments, run_as="", code=0):
+    return shell(f"{run_as} pkcs11-tool --module $MODULE --token-label {shlex.quote(label)} -l --pin {PIN} {arguments}", code=code)
 
 
 def generate(label, key_type="EC:prime256v1", key_id="01", run_as=""):
@@ -69,25 +59,25 @@ def generate(label, key_type="EC:prime256v1", key_id="01", run_as=""):
 
 
 def key_file(name, algorithm="EC -pkeyopt ec_paramgen_curve:P-256"):
-    sh(f"openssl genpkey -algorithm {algorithm} -out {name}")
+    shell(f"openssl genpkey -algorithm {algorithm} -out {name}")
     return name
 
 
 def check_signs(label, key_id="01", mechanism="ECDSA", run_as="", public_key=None):
     """Signs a digest in the token, and has OpenSSL verify it."""
-    sh("head -c 32 /dev/urandom > digest; : > signature; : > public.der; chmod 666 digest signature public.der")
+    shell("head -c 32 /dev/urandom > digest; : > signature; : > public.der; chmod 666 digest signature public.der")
     tool(label, f"--sign -m {mechanism} --id {key_id} -i digest -o signature --signature-format openssl", run_as)
     if public_key:
-        sh(f"openssl pkey -in {public_key} -pubout -outform DER -out public.der")
+        shell(f"openssl pkey -in {public_key} -pubout -outform DER -out public.der")
     else:
         url = f"pkcs11:token={label};id=%{key_id};type=public"
-        sh(f"{run_as} p11tool --provider $MODULE --export {shlex.quote(url)} | openssl pkey -pubin -outform DER -out public.der")
-    sh("openssl pkeyutl -verify -pubin -keyform DER -inkey public.der -in digest -sigfile signature")
+        shell(f"{run_as} p11tool --provider $MODULE --export {shlex.quote(url)} | openssl pkey -pubin -outform DER -out public.der")
+    shell("openssl pkeyutl -verify -pubin -keyform DER -inkey public.der -in digest -sigfile signature")
 
 
 def labels():
     """The labels of all slots, empty for a free one."""
-    return [label.strip() for label in re.findall(r"Label: +(.*)", sh("$UTIL --show-slots"))]
+    return [label.strip() for label in re.findall(r"Label: +(.*)", shell("$UTIL --show-slots"))]
 
 
 def key_ids(label):
@@ -128,33 +118,29 @@ def stop_processes(signal=15):
             os.kill(process, signal)
 
 
-def attempt(case, implementation):
-    """Runs a case in a new directory. Returns the traceback of its failure, or None."""
-    directory = Path(f"{case.__name__}-{re.sub('[^a-zA-Z0-9]', '-', implementation.name)}").absolute()
+@contextlib.contextmanager
+def new_directory(name, implementation):
+    """Works in a new directory with no tokens, and stops the processes that serve it afterwards."""
+    directory = Path(f"{name}-{re.sub('[^a-zA-Z0-9]', '-', implementation.name)}").absolute()
     directory.mkdir(mode=0o755)
     os.environ.update(MODULE=implementation.module, UTIL=implementation.util, HOME=str(directory))
     with contextlib.chdir(directory):
         configure()
         try:
-            case()
-        except (AssertionError, p11.PyKCS11Error):
-            return traceback.format_exc()
+            yield
         finally:
             stop_processes()
-    return None
 
 
-def run_all(cases, implementations):
-    failures = [(case.__name__, it.name, attempt(case, it)) for case in cases for it in implementations]
-    failures = [failure for failure in failures if failure[2]]
-    for name, implementation, trace in failures:
-        print(f"{name} with {implementation}:\n{trace}")
-    sys.exit(bool(failures))
+def cases_on(implementation, *functions):
+    for function in functions:
+        with case(f"{function.__name__} with {implementation.name}"), new_directory(function.__name__, implementation):
+            function()
 
 
 def copy_programs():
     """Copies the module and the program to where another user can run them, and selects them."""
-    sh(f"mkdir programs; cp {RELEASE}/strongroom {MODULE} programs; ln -s strongroom programs/softhsm2-util")
+    shell(f"mkdir programs; cp {RELEASE}/strongroom {MODULE} programs; ln -s strongroom programs/softhsm2-util")
     for implementation in [OURS, WITH_DEBIANS_TOOL]:
         implementation.module = str(Path("programs/libstrongroom_softhsm2.so").absolute())
     OURS.util = str(Path("programs/softhsm2-util").absolute())

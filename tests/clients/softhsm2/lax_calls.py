@@ -4,7 +4,8 @@ import ctypes
 import os
 
 import PyKCS11 as p11
-from common import OURS, SO_PIN, SOFTHSM2, attempt, init_token, labels, library, log_in, run_all, sh
+from common import OURS, SO_PIN, SOFTHSM2, cases_on, init_token, labels, library, log_in
+from harness import finish, shell
 
 P256 = bytes.fromhex("06082a8648ce3d030107")
 OUTPUT_BYTES = 2 << 20
@@ -72,7 +73,7 @@ def placeholder_keys_are_stored():
         session = log_in(module, "test")
         for template, kind, value in keys:
             session.createObject([*template, (kind, value), (p11.CKA_TOKEN, True)])
-    sh("cp -r tokens copy; sed -i 's/tokens$/copy/' tokens.conf")
+    shell("cp -r tokens copy; sed -i 's/tokens$/copy/' tokens.conf")
     with library() as module:
         session = log_in(module, "test")
         for template, kind, value in keys:
@@ -99,13 +100,13 @@ def dual_functions_without_operation_are_not_supported():
 
 
 def variable_selects_softhsms_names():
-    info = lambda variable, module="$MODULE": sh(f"{variable} pkcs11-tool --module {module} --show-info | grep -E '^(Manu|Library)'")
+    info = lambda variable, module="$MODULE": shell(f"{variable} pkcs11-tool --module {module} --show-info | grep -E '^(Manu|Library)'")
     assert info("STRONGROOM_SOFTHSM2_NAMES=1") == info("", SOFTHSM2.module)
     assert "Strongroom" in info("") == info("STRONGROOM_SOFTHSM2_NAMES=0")
-    assert "must be 1 or 0" in sh("STRONGROOM_SOFTHSM2_NAMES=yes pkcs11-tool --module $MODULE --show-info", status=1)
+    assert "must be 1 or 0" in shell("STRONGROOM_SOFTHSM2_NAMES=yes pkcs11-tool --module $MODULE --show-info", code=1)
 
 
 COMMON = [label_ends_at_nul, gcm_encrypts_each_part_at_once, placeholder_keys_are_stored, dual_functions_without_operation_are_not_supported]
-for case in COMMON:
-    assert (failure := attempt(case, SOFTHSM2)) is None, failure
-run_all([*COMMON, gcm_gives_nothing_after_a_refusal, placeholder_key_makes_no_empty_signature, variable_selects_softhsms_names], [OURS])
+cases_on(SOFTHSM2, *COMMON)
+cases_on(OURS, *COMMON, gcm_gives_nothing_after_a_refusal, placeholder_key_makes_no_empty_signature, variable_selects_softhsms_names)
+finish("lax_calls")

@@ -5,12 +5,12 @@
 //! or is left out fails here.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use strongroom_tests::{
-    GoSuite, Program, PythonSuite, Region, StopAtEnd, kill_hard, pkcs11_engine, program, wait_until,
+    GoSuite, Program, PythonSuite, Region, StopAtEnd, TlsServer, free_port, kill_hard,
+    pkcs11_engine, program,
 };
 
 /// The shortest pause between two kills.
@@ -127,7 +127,7 @@ fn serve_tls(region: &Region) {
         .args(["pkcs11:object=tls;type=private", "-subj", "/CN=localhost", "-days", "30", "-out"])
         .arg(&certificate)
         .ok();
-    let server = Nginx::start(region, &openssl, &certificate);
+    let server = start_nginx(region, &openssl, &certificate);
     // Each is a full handshake, so a signature of the HSM's; s_time ends at the first that fails.
     let output = program("openssl")
         .args(["s_time", "-connect", &format!("127.0.0.1:{}", server.port), "-new", "-time", "8"])
@@ -158,18 +158,10 @@ fn openssl_configuration(region: &Region) -> PathBuf {
 }
 
 /// nginx with two workers; ended when dropped.
-struct Nginx {
-    child: Child,
-    port: u16,
-}
-
-impl Nginx {
-    fn start(region: &Region, openssl: &Path, certificate: &Path) -> Self {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        let port = listener.local_addr().expect("an address").port();
-        drop(listener);
-        let scratch = &region.scratch;
-        let configuration = scratch.write(
+fn start_nginx(region: &Region, openssl: &Path, certificate: &Path) -> TlsServer {
+    let port = free_port();
+    let scratch = &region.scratch;
+    let configuration = scratch.write(
             "nginx.conf",
             format!(
                 "daemon off;\nuser root;\nworker_processes 2;\npid {pid};\nerror_log {log} info;\n\
@@ -185,32 +177,13 @@ impl Nginx {
                 certificate = certificate.display(),
             ),
         );
-        let child = region
-            .program("nginx")
-            .env("OPENSSL_CONF", openssl)
-            .args(["-p"])
-            .arg(scratch.path())
-            .arg("-c")
-            .arg(&configuration)
-            .into_command()
-            .stdin(Stdio::null())
-            .stderr(std::fs::File::create(scratch.file("nginx.err")).expect("a log"))
-            .spawn()
-            .expect("nginx");
-        let mut server = Self { child, port };
-        wait_until("nginx listens", || {
-            let log = || std::fs::read_to_string(scratch.file("nginx.err")).unwrap_or_default();
-            assert!(server.child.try_wait().expect("a child").is_none(), "{}", log());
-            std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
-        });
-        server
-    }
-}
-
-impl Drop for Nginx {
-    fn drop(&mut self) {
-        // The master ends its workers when it is told to; a kill would leave them.
-        let _ = std::process::Command::new("kill").arg(self.child.id().to_string()).status();
-        let _ = self.child.wait();
-    }
+    let mut command = region
+        .program("nginx")
+        .env("OPENSSL_CONF", openssl)
+        .args(["-p"])
+        .arg(scratch.path())
+        .arg("-c")
+        .arg(&configuration)
+        .into_command();
+    TlsServer::listening(&mut command, port, &scratch.file("nginx.err"))
 }

@@ -1,13 +1,10 @@
 //! `libstrongroom_softhsm2.so` and `softhsm2-util` in place of SoftHSM2: slots, token directories, and the set-ups of
 //! other projects.
 
-use strongroom_tests::{
-    Program, debian_file, pkcs11_engine, program_at, release, scenario, servers_python,
-};
+use strongroom_tests::{Program, debian_file, pkcs11_engine, program_at, scenario, servers_python};
 
 fn script(name: &str) -> Program {
     scenario(program_at(&servers_python()), &format!("softhsm2/{name}"))
-        .env("RELEASE", release())
         .env("SOFTHSM2_MODULE", debian_file("/usr/lib/softhsm/libsofthsm2.so"))
         .env("ENGINES", pkcs11_engine().parent().expect("a directory"))
 }
