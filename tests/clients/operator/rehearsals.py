@@ -33,7 +33,7 @@ def rehearse(cluster, random, option):
 
     def client():
         return invoke(["cloudhsm-cli", "key", "list"], 60, env={**cluster.admin_environment(), "CLOUDHSM_ROLE": "crypto-user",
-                                                               "CLOUDHSM_PIN": USER_PIN, "XDG_STATE_HOME": os.path.abspath("misled")})
+                                                                "CLOUDHSM_PIN": USER_PIN, "XDG_STATE_HOME": os.path.abspath("misled")})
 
     cluster.machine_count += 1
     machine = InstalledServer(cluster.machine_count, None, STRONGROOM,

@@ -87,7 +87,7 @@ def find(label):
 
 def xpub():
     return run_cli("key derive bip32 --filter attr.label=seed --path m/84h/0h/0h --curve secp256k1 --public-label a --private-label b "
-               "--session")["public_key"]["attributes"]["xpub"]
+                   "--session")["public_key"]["attributes"]["xpub"]
 
 
 def assert_keys_are_whole():
