@@ -32,8 +32,8 @@ PROMPT = re.compile(r"^(\$ |aws-cloudhsm ?> |Command: +)((?:.*\\\n)*.*)", re.M)
 REFERENCES = ["cloudhsm-cli-commands", "cloudhsm_mgmt_util", "key_mgmt_util"]
 # The long forms compile.
 LIMIT_SECONDS = "3600" if os.environ.get("STRONGROOM_FULL") == "1" else "600"
-PASSED_ON = ["CARGO_HOME", "COMPOSE", "JARS", "JAVA_HOME", "JSIGN", "PROVIDERS", "PYTHONPATH", "PYTHONPYCACHEPREFIX", "RUSTUP_HOME",
-             "S3", "STRONGROOM_FULL", "WINDOWS_PROGRAM"]
+PASSED_ON = ["CARGO_HOME", "COMPOSE", "JARS", "JAVA_HOME", "JSIGN", "PROVIDERS", "PYTHONPYCACHEPREFIX", "RUSTUP_HOME", "S3",
+             "STRONGROOM_FULL", "WINDOWS_PROGRAM"]
 BLOCK_START = "\x1e\n"
 
 def blocks_with_outputs(page):

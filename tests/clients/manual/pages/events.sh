@@ -4,7 +4,7 @@ await 'run | grep CN_CREATE_USER'
 # The control plane delivers and signs when it stops. bucket.py serves its folder as a bucket.
 strongroom down
 strongroom up
-PYTHONPATH=$ROOT/tests/clients/control:$PYTHONPATH python -uc \
+PYTHONPATH=$ROOT/tests/clients/control python -uc \
     'import bucket, signal; print(bucket.serve("region/control/trail")); signal.pause()' > s3 &
 await 'test -s s3'
 means REGION:ACCOUNT $AWS_REGION:111122223333
