@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use strongroom_tests::{
     ByHand, Load, Program, Region, Scratch, alone_in, free_port, full, hsm_process, kept,
-    logged_in, message, program, release, skip, stop,
+    logged_in, message, program, program_at, release, servers_python, servers_scenario, skip, stop,
 };
 
 const TODAY: &str = env!("CARGO_PKG_VERSION");
@@ -291,7 +291,7 @@ fn hsms_are_one_cluster(version: &str) {
 
 fn servers_are_one_cluster(version: &str) {
     let Some(old) = released_program(version) else { return };
-    crate::servers::run_with("mixed_versions", |script| script.env("RELEASED_PROGRAM", old));
+    servers_scenario("mixed_versions").env("RELEASED_PROGRAM", old).passes();
 }
 
 /// Under load, restarts the HSMs one by one with today's program, then with the old one. `check_up` gets the output of
@@ -348,9 +348,8 @@ fn folder() -> PathBuf {
 
 /// Runs a script of `tests/released`, and returns its output.
 fn run_script(script: &str, arguments: impl IntoIterator<Item = PathBuf>) -> String {
-    let python = crate::servers::python();
     let scratch = Scratch::new("released");
-    let output = program(python.to_str().expect("a path"))
+    let output = program_at(&servers_python())
         .env("TMPDIR", scratch.path())
         .arg(folder().join(script))
         .args(arguments)

@@ -1,17 +1,11 @@
 //! `strongroom server` and its owner's commands, by the scripts in `tests/clients/servers`. `packages` runs the page on
 //! production.
 
-pub(crate) use strongroom_tests::servers_python as python;
 use strongroom_tests::{
-    Program, Scratch, clock_library, conda, debian_file, full, moto_server, servers_scenario,
+    Scratch, clock_library, conda, debian_file, full, moto_server, servers_scenario,
 };
 
 use crate::released::{RELEASES, released_program};
-
-/// Runs a scenario with extra settings.
-pub(crate) fn run_with(name: &str, more: impl FnOnce(Program) -> Program) {
-    more(servers_scenario(name)).passes();
-}
 
 #[test]
 fn wrong_tokens_false_servers_and_removed_servers_are_refused() {
