@@ -7,7 +7,7 @@ from pathlib import Path
 from harness.servers import Machine
 
 RELEASED = os.environ.get("RELEASED_PROGRAM")
-RELEASED_LEVEL = 3
+RELEASED_LEVEL = 4
 
 
 class InstalledServer(Machine):

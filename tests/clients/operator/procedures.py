@@ -9,8 +9,10 @@ import subprocess
 from command import invoke
 from harness import poll
 from harness.servers import STRONGROOM
-from machine import RELEASED_LEVEL
 from report import ENFORCED, log, require
+
+# The highest level of the log that a procedure needs.
+REQUIRED_LEVEL = 4
 
 
 def runs(*commands):
@@ -96,7 +98,7 @@ def perform(deployment, random, procedure):
 def perform_some(deployment, random, count):
     """Returns whether any has run. The cluster must be healthy, and have the features of this version."""
     is_ready = deployment.is_calm() and deployment.takes_changes and deployment.report and {"3", "4"} <= ENFORCED
-    if not is_ready or (deployment.report["level"] or 0) <= RELEASED_LEVEL:
+    if not is_ready or (deployment.report["level"] or 0) < REQUIRED_LEVEL:
         return False
     chosen = random.sample(deployment.PROCEDURES, min(count, len(deployment.PROCEDURES)))
     for procedure in chosen:
