@@ -9,8 +9,6 @@ use strongroom_tests::{
     Program, Region, client, command_line, kill_hard, program, spawn, stop, wait_until,
 };
 
-/// The time-out for background work. It detects a failure and measures nothing.
-
 #[test]
 fn an_exported_log_proves_itself_and_shows_where_it_was_tampered_with() {
     let region = Region::cluster("audit", 3);
