@@ -26,11 +26,12 @@ def case(name):
 
 def run_cases(module):
     """Runs each function `test_NAME` of a module as a case, in order."""
-    for name, function in list(vars(module).items()):
-        if name.startswith("test_"):
-            for row in getattr(function, "rows", [()]):
-                with case(name.removeprefix("test_") + (f" {row!r:.60}" if row else "")):
-                    function(*row)
+    functions = {name: function for name, function in vars(module).items() if name.startswith("test_")}
+    assert functions, f"{module.__name__} has no test"
+    for name, function in functions.items():
+        for row in getattr(function, "rows", [()]):
+            with case(name.removeprefix("test_") + (f" {row!r:.60}" if row else "")):
+                function(*row)
 
 
 def for_each(values):

@@ -46,6 +46,7 @@ def refused(words, *arguments, **options):
 
 def failure(*arguments, **options):
     """The standard error of a `strongroom` command that fails, with any exit code."""
-    ran = attempt(*arguments, **options)
+    # A service that wrongly starts would never end.
+    ran = attempt(*arguments, **{"timeout": 600, **options})
     assert ran.returncode != 0, (arguments, ran.stdout, ran.stderr)
     return ran.stderr
