@@ -49,8 +49,7 @@ cargo xtask COMMAND
                      As root it installs Debian packages: use a throw-away machine. --minutes ends the run
                      after N minutes; NAME runs that item, or else those whose name contains it, stale or not;
                      --since accepts results from that commit on; --list shows what is stale, failed or can't run here
-  released [VERSION…]
-                     the programs of earlier releases, for tests of mixed versions, in target/released: from the
+  released VERSION…  the programs of earlier releases, for tests of mixed versions, in target/released: from the
                      directory in STRONGROOM_RELEASED, or else built once from their commits
   dist [--image] [--lambda] [--windows]
                      build, then pack: a Debian package and a tar archive, in target/dist; --image adds a

@@ -17,11 +17,13 @@ pub(crate) const DIRECTORY: &str = "released";
 /// Names a directory with `VERSION/bin.tar.xz`, an archive of a directory `bin`, or with that `VERSION/bin` itself.
 const VARIABLE: &str = "STRONGROOM_RELEASED";
 
-/// `cargo xtask released [VERSION…]`: prints the directory of each release's programs. The default is all releases.
+/// `cargo xtask released VERSION…`: prints the directory of each release's programs.
 pub(crate) fn released(arguments: &[String]) -> Result {
-    let versions = if arguments.is_empty() { versions()? } else { arguments.to_vec() };
-    for version in versions {
-        println!("{}", programs(&version)?.display());
+    if arguments.is_empty() {
+        return Err(format!("released takes one or more of {}", versions()?.join(", ")));
+    }
+    for version in arguments {
+        println!("{}", programs(version)?.display());
     }
     Ok(())
 }
@@ -32,11 +34,11 @@ pub(crate) fn programs(version: &str) -> Result<PathBuf> {
     if !known.iter().any(|it| it == version) {
         return Err(format!("{version} is not a release: name one of {}", known.join(", ")));
     }
-    let source = provided(version)?;
-    keep(&kept(), version, |work| match &source {
-        Some(source) => copy_or_unpack(source, work),
-        None => build(version, work),
-    })
+    match provided(version)? {
+        Some(source) => keep(&kept(), version, |work| copy_or_unpack(&source, work))
+            .map_err(|e| format!("{e}. Correct {VARIABLE}, or unset it to build the programs")),
+        None => keep(&kept(), version, |work| build(version, work)),
+    }
 }
 
 /// Keeps the programs of each release that the variable provides. It builds none.
@@ -55,7 +57,7 @@ pub(crate) fn last_version() -> Result<String> {
 }
 
 /// All releases, oldest first.
-pub(crate) fn versions() -> Result<Vec<String>> {
+fn versions() -> Result<Vec<String>> {
     let directories = entries(&root().join("tests/released"))?;
     let releases = directories.iter().filter(|it| it.join("commit").is_file());
     let mut versions: Vec<String> =
@@ -88,18 +90,19 @@ fn provided(version: &str) -> Result<Option<PathBuf>> {
     Ok(source(version))
 }
 
-/// Returns `VERSION` in `kept`. If it is missing, `fill` puts a directory `bin` into an empty working directory, and
+/// Returns `VERSION` in `kept`. If it is incomplete, `fill` puts a directory `bin` into an empty working directory, and
 /// only a `bin` whose program runs and is complete gets the name.
 fn keep(kept: &Path, version: &str, fill: impl FnOnce(&Path) -> Result) -> Result<PathBuf> {
     let programs = make(kept)?.join(version);
-    if programs.exists() {
+    let is_complete = || missing_file(&programs).is_none();
+    if is_complete() {
         return Ok(programs);
     }
     let lock_path = kept.join(format!("{version}.lock"));
     let lock = File::create(&lock_path).map_err(at(&lock_path))?;
     lock.lock().map_err(at(&lock_path))?;
     // Another process may have filled it meanwhile.
-    if !programs.exists() {
+    if !is_complete() {
         let work = kept.join(format!("{version}.partial"));
         clear(&work)?;
         fill(&make(&work)?)?;
@@ -107,6 +110,7 @@ fn keep(kept: &Path, version: &str, fill: impl FnOnce(&Path) -> Result) -> Resul
         check(&bin, version)?;
         // Under `test --system` another user runs them.
         run(Command::new("chmod").args(["-R", "u+w,go+rX"]).arg(&bin))?;
+        clear(&programs)?;
         fs::rename(&bin, &programs).map_err(at(&programs))?;
         clear(&work)?;
     }
@@ -120,21 +124,21 @@ fn check(bin: &Path, version: &str) -> Result {
     let output = Command::new(bin.join("strongroom")).arg("--version").output();
     let output =
         output.map_or_else(|e| e.to_string(), |it| String::from_utf8_lossy(&it.stdout).into());
-    let problem = if output.split_whitespace().nth(1) != Some(reported) {
-        format!("`strongroom --version` gives \"{}\"", output.trim())
-    } else if !bin.join(MODULE).is_file() {
-        format!("{MODULE} is missing")
-    } else {
-        return Ok(());
+    let problem = match missing_file(bin) {
+        Some(name) => format!("{name} is missing"),
+        None if output.split_whitespace().nth(1) == Some(reported) => return Ok(()),
+        None => format!("`strongroom --version` gives \"{}\"", output.trim()),
     };
-    Err(format!(
-        "these are not the programs of {version}: {problem}. Correct {VARIABLE}, or unset it to build them"
-    ))
+    Err(format!("these are not the programs of {version}: {problem}"))
+}
+
+fn missing_file(bin: &Path) -> Option<&'static str> {
+    ["strongroom", MODULE, PROVIDER].into_iter().find(|name| !bin.join(name).is_file())
 }
 
 fn copy_or_unpack(source: &Path, work: &Path) -> Result {
     if source.is_dir() {
-        run(Command::new("cp").arg("-RH").arg(source).arg(work))
+        run(Command::new("cp").arg("-RL").arg(source).arg(work))
     } else {
         run(Command::new("tar").arg("-C").arg(work).args(["--no-same-owner", "-xJf"]).arg(source))
     }
@@ -183,6 +187,7 @@ mod tests {
         move |work| {
             let bin = make(&work.join("bin"))?;
             write(&bin.join(MODULE), "")?;
+            write(&bin.join(PROVIDER), "")?;
             write(&bin.join("strongroom"), &format!("#!/bin/sh\necho strongroom {version}\n"))?;
             fs::set_permissions(bin.join("strongroom"), fs::Permissions::from_mode(0o700))
                 .map_err(at(&bin))
@@ -200,7 +205,11 @@ mod tests {
 
         let programs = keep(&kept, "0.5.0", fill_with("0.5.0")).unwrap();
         assert!(programs.join("strongroom").is_file());
-        assert_eq!(keep(&kept, "0.5.0", |_| panic!("filled twice")), Ok(programs));
+        assert_eq!(keep(&kept, "0.5.0", |_| panic!("filled twice")), Ok(programs.clone()));
+
+        fs::remove_file(programs.join(MODULE)).unwrap();
+        keep(&kept, "0.5.0", fill_with("0.5.0")).unwrap();
+        assert!(programs.join(MODULE).is_file());
         clear(&kept).unwrap();
     }
 }

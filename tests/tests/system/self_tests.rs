@@ -25,7 +25,6 @@ fn a_wrong_answer_ends_the_hsm_at_the_first_use_of_its_algorithm_with_a_message(
         .map(|(place, _)| place)
         .collect();
     assert!(!places.is_empty(), "the answer is nowhere");
-    // Also in the client libraries that the program carries.
     for place in places {
         program[place] ^= 1;
     }
