@@ -9,33 +9,34 @@ use crate::build;
 use crate::progress::Progress;
 use crate::run::{Result, cargo, member, messages, root};
 
-/// Only with debug assertions does clap check a grammar, and openraft its invariants.
-const BUILDS_WITH_ASSERTIONS: [BuildWithAssertions; 2] = [
-    BuildWithAssertions {
-        tested: &["strongroom", "strongroom-cli"],
-        rebuilt: &[
-            "clap_builder",
-            "clap",
-            "clap_complete",
-            "clap_mangen",
-            "strongroom-cli",
-            "strongroom-diagnosis",
-            "strongroom-region",
-        ],
-    },
-    BuildWithAssertions {
-        tested: &["strongroom-cluster", "strongroom-hsm", "strongroom-sim"],
-        rebuilt: &["openraft", "strongroom-cluster"],
-    },
+/// Libraries that unit tests can get in a build of their own, with debug assertions and without optimisation. Only then
+/// does clap check a grammar, and openraft its invariants. The others depend on those two, so cargo must compile them
+/// again anyway. openraft itself depends on clap, so a separate build for each would compile more.
+const WITH_ASSERTIONS: [&str; 23] = [
+    "clap",
+    "clap_builder",
+    "clap_complete",
+    "clap_mangen",
+    "openraft",
+    "strongroom-appliance-init",
+    "strongroom-audit-tools",
+    "strongroom-bench",
+    "strongroom-cli",
+    "strongroom-cluster",
+    "strongroom-console",
+    "strongroom-control",
+    "strongroom-diagnosis",
+    "strongroom-fuzz",
+    "strongroom-host-agent",
+    "strongroom-hsm",
+    "strongroom-owner",
+    "strongroom-protocols",
+    "strongroom-provisioner",
+    "strongroom-region",
+    "strongroom-seal-providers",
+    "strongroom-server",
+    "strongroom-sim",
 ];
-
-/// A second build of a library, with debug assertions and without optimisation, for the unit tests that call it.
-struct BuildWithAssertions {
-    /// The packages with those tests.
-    tested: &'static [&'static str],
-    /// The library, and the packages between it and the tests, which cargo must compile again anyway.
-    rebuilt: &'static [&'static str],
-}
 
 /// One of cargo's test programs.
 pub(crate) struct Program {
@@ -69,35 +70,24 @@ impl Program {
     }
 }
 
-/// Builds the programs that hold the wanted tests. `with_assertions` adds [`BUILDS_WITH_ASSERTIONS`].
+/// Builds the programs that hold the wanted tests. `with_assertions` compiles [`WITH_ASSERTIONS`] a second time.
 ///
 /// # Errors
 /// If something does not build.
 pub(super) fn build(wanted: &Wanted, with_assertions: bool) -> Result<Vec<Program>> {
-    let product = if wanted.product { build::packages()? } else { HashSet::new() };
-    let Some(all) = wanted.selection(|_, _| true) else { return Ok(Vec::new()) };
+    let mut product = if wanted.product { build::packages()? } else { HashSet::new() };
     if !with_assertions {
-        return compile(cargo_test().args(all), &product);
+        let build = |selection| compile(cargo_test().args(selection), &product);
+        return wanted.selection(|_| true).map_or(Ok(Vec::new()), build);
     }
-    // Integration tests run the product, which must keep its ordinary libraries. `--lib` would take in the unit tests of
-    // each package that is named for its integration tests, so those have a build of their own.
-    let has_assertions =
-        |package: &str| BUILDS_WITH_ASSERTIONS.iter().any(|it| it.tested.contains(&package));
-    let integration_tests = wanted.selection(|_, is_unit_test| !is_unit_test);
-    let unit_tests =
-        wanted.selection(|package, is_unit_test| is_unit_test && !has_assertions(package));
     let mut programs = Vec::new();
-    for selection in integration_tests.into_iter().chain(unit_tests) {
+    // In two builds, because integration tests run the product, which must keep its ordinary libraries.
+    if let Some(selection) = wanted.selection(|is_unit_test| !is_unit_test) {
         programs.extend(compile(cargo_test().args(selection), &product)?);
     }
-    for BuildWithAssertions { tested, rebuilt } in BUILDS_WITH_ASSERTIONS {
-        let Some(selection) =
-            wanted.selection(|package, is_unit_test| is_unit_test && tested.contains(&package))
-        else {
-            continue;
-        };
-        let (mut command, mut product) = (cargo_test(), product.clone());
-        for package in rebuilt {
+    if let Some(selection) = wanted.selection(|is_unit_test| is_unit_test) {
+        let mut command = cargo_test();
+        for package in WITH_ASSERTIONS {
             for setting in ["debug-assertions=true", "overflow-checks=true", "opt-level=0"] {
                 command.arg(format!("--config=profile.release.package.{package}.{setting}"));
             }

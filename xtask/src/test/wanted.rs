@@ -59,11 +59,11 @@ impl Wanted {
         Self { product: true, ..Self::default() }
     }
 
-    /// Cargo's arguments to build the wanted programs for which `is_selected(package, is_unit_test)` holds, if any.
-    pub(crate) fn selection(&self, is_selected: impl Fn(&str, bool) -> bool) -> Option<Vec<&str>> {
+    /// Cargo's arguments to build the wanted programs for which `is_selected(is_unit_test)` holds, if any.
+    pub(crate) fn selection(&self, is_selected: impl Fn(bool) -> bool) -> Option<Vec<&str>> {
         let programs = self.programs.iter();
         let (mut packages, targets): (BTreeSet<&str>, BTreeSet<&Vec<String>>) = programs
-            .filter(|(package, target)| is_selected(package, target[0] != "--test"))
+            .filter(|(_, target)| is_selected(target[0] != "--test"))
             .map(|(package, target)| (package.as_str(), target))
             .unzip();
         packages.first()?;
