@@ -187,7 +187,9 @@ fn work() -> Vec<Operation> {
         Operation::SecurityDomain(SecurityDomain {}),
         Operation::SetDeletionPolicy(SetDeletionPolicy { keep_seconds: 60 }),
         Operation::ListKeys(ListKeys::default()),
-        Operation::LastUses(LastUses { handles: vec![1] }),
+        Operation::LastUses(LastUses { handles: vec![1], whole_keys: true }),
+        Operation::KeyParts(KeyParts { handle: RSA_PRIVATE }),
+        Operation::DeleteKey(DeleteKey { handle: RSA_PRIVATE }),
         Operation::ListDeletedKeys(ListDeletedKeys::default()),
         Operation::UndeleteKeys(UndeleteKeys { ids: vec![AES], allow_duplicates: false }),
         Operation::PurgeKeys(PurgeKeys { ids: vec![AES] }),
@@ -231,6 +233,7 @@ fn work() -> Vec<Operation> {
             user: "bob".into(),
             role: Role::CryptoUser.into(),
             share: true,
+            all_versions: false,
         }),
         Operation::InstallClusterCertificate(InstallClusterCertificate {
             signed_certificate: "-----BEGIN CERTIFICATE-----".into(),

@@ -36,6 +36,7 @@ try:
         press(page, "Sign in")
         follow(page, "Keys")
         assert {"payments", "forgotten", "tls", "alias/orders"} <= set(names(page)) and "retired" not in names(page), names(page)
+        assert names(page)[0] == "payments" and names(page).count("tls") == 1, names(page)
         review(page, "keys")
 
         page.get_by_label("Not quantum-safe").check()
@@ -49,6 +50,11 @@ try:
         see(page, "key undelete --filter key-reference=0x")
         see(page, "have no use of this key")
         review(page, "deleted-key")
+
+        follow(page, "Keys")
+        follow(page, "tls")
+        see(page, "Versions and public keys")
+        review(page, "pair")
 
         follow(page, "Keys")
         follow(page, "alias/orders")

@@ -289,6 +289,12 @@ fn hsms_are_one_cluster(version: &str) {
     upgrade_for_good(&region, version);
 }
 
+#[test]
+fn keys_of_0_5_0_are_linked_after_the_raise() {
+    let Some(old) = released_program("0.5.0") else { return };
+    servers_scenario("whole_keys_upgrade").env("RELEASED_PROGRAM", old).passes();
+}
+
 fn servers_are_one_cluster(version: &str) {
     let Some(old) = released_program(version) else { return };
     servers_scenario("mixed_versions").env("RELEASED_PROGRAM", old).passes();
@@ -339,7 +345,7 @@ fn upgrade_for_good(region: &Region, version: &str) {
     let output = region.strongroom("upgrade").arg("--raise").text();
     let restarts = output.matches(&format!("version {TODAY} (was {version})")).count();
     assert_eq!(restarts, 3, "{output}");
-    assert!(output.contains("the log is at level 4"), "{output}");
+    assert!(output.contains("the log is at level 5"), "{output}");
 }
 
 fn folder() -> PathBuf {

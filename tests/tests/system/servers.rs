@@ -179,6 +179,11 @@ fn commands_name_a_childs_panic_and_its_log() {
 }
 
 #[test]
+fn every_front_treats_a_key_as_one() {
+    servers_scenario("whole_keys").passes();
+}
+
+#[test]
 fn deleted_keys_come_back_and_keys_get_a_new_owner() {
     servers_scenario("deletions").passes();
 }

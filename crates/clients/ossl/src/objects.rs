@@ -2,7 +2,7 @@
 
 use cryptoki_sys::*;
 use strongroom_client::Call as _;
-use strongroom_wire::message::AttributeReply;
+use strongroom_wire::message::{AttributeReply, KeyPart, KeyParts, KeyPartsReply};
 
 use crate::error::{ErrorReason, ProviderError, Result, unexpected_reply};
 use crate::hsm::{self, Hsm, number};
@@ -22,13 +22,19 @@ pub(crate) enum Object {
 
 /// The objects of a URI, private keys first, so that a program which takes the first key gets one that
 /// signs. Keys that this version of OpenSSL cannot use are left out, and are an error if nothing else matches.
-pub(crate) fn named(uri: &Uri, openssl: (u32, u32)) -> Result<Vec<Object>> {
+///
+/// With `all_types`, the program gets keys and certificates together.
+pub(crate) fn named(uri: &Uri, openssl: (u32, u32), all_types: bool) -> Result<Vec<Object>> {
     if !uri.is_of_this_token()? {
         return Ok(Vec::new());
     }
     let mut found = Vec::new();
     let mut unsupported = Ok(());
-    for handle in hsm::find(&uri.attributes, OBJECTS_MAX)? {
+    let mut handles = hsm::find(&uri.attributes, OBJECTS_MAX)?;
+    if all_types && handles.len() > 1 {
+        match_certificates(&mut handles)?;
+    }
+    for handle in handles {
         let kinds = vec![CKA_CLASS, CKA_PUBLIC_KEY_INFO, CKA_VALUE];
         let attributes = match Hsm.get_attributes(handle, kinds) {
             // It was deleted after the search.
@@ -57,6 +63,39 @@ pub(crate) fn named(uri: &Uri, openssl: (u32, u32)) -> Result<Vec<Object>> {
     }
     found.sort_by_key(|(later, _)| *later);
     Ok(found.into_iter().map(|(_, object)| object).collect())
+}
+
+/// Replaces each rotated key among `handles` with the version that its certificate among them is for.
+fn match_certificates(handles: &mut [u64]) -> Result<()> {
+    let found = handles.to_vec();
+    for &certificate in &found {
+        // An HSM before version 0.6.0 does not know the request.
+        let Ok(KeyPartsReply { parts, .. }) = Hsm.key_parts(KeyParts { handle: certificate })
+        else {
+            continue;
+        };
+        let is_outdated = |it: &&KeyPart| {
+            it.handle == certificate && it.class == CKO_CERTIFICATE && it.is_outdated
+        };
+        let Some(&KeyPart { version, .. }) = parts.iter().find(is_outdated) else { continue };
+        for handle in handles.iter_mut() {
+            let Some(key) =
+                parts.iter().find(|it| it.handle == *handle && it.class != CKO_CERTIFICATE)
+            else {
+                continue;
+            };
+            match parts.iter().find(|it| (it.class, it.version) == (key.class, version)) {
+                Some(matching) => *handle = matching.handle,
+                None if key.class == CKO_PRIVATE_KEY => {
+                    return Err("the key was rotated, and you can't use the version that its certificate is for: replace the \
+                                certificate, or add type=private to the URI"
+                        .into());
+                }
+                None => {}
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The one AES key of a URI.

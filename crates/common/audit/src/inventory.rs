@@ -249,6 +249,32 @@ pub struct KeyEntry {
     /// When it stops protecting new data; 0 for never.
     #[prost(uint64, tag = "14")]
     pub expires_ms: u64,
+    /// The first version of the key that it is a part of; 0 if that is itself.
+    #[prost(uint64, tag = "16")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub key: u64,
+    /// That key's name, unless it is `label`.
+    #[prost(string, tag = "17")]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub key_name: String,
+}
+
+impl KeyEntry {
+    /// The handle that identifies its whole key.
+    #[must_use]
+    pub fn whole_key(&self) -> u64 {
+        if self.key == 0 { self.handle } else { self.key }
+    }
+
+    /// What people call its whole key; empty if that has no name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        if self.key_name.is_empty() { &self.label } else { &self.key_name }
+    }
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// A token's subject or a key that is bound to a user.

@@ -135,6 +135,12 @@ fn of_change(change: &ChangeRecord) -> Value {
     put("labels", !change.labels.is_empty(), labels.collect());
     let aliases = change.aliases.iter().map(|it| json!({ "alias": it.alias, "key_id": it.key_id }));
     put("aliases", !change.aliases.is_empty(), aliases.collect());
+    let reference = |handle: u64| format!("{handle:#018x}");
+    let links = change
+        .links
+        .iter()
+        .map(|it| json!({ "key": reference(it.handle), "belongs_to": reference(it.key) }));
+    put("links", !change.links.is_empty(), links.collect());
     put("unlogged_refusals", change.unlogged_refusals > 0, json!(change.unlogged_refusals));
     let destroyed = change.destroyed.iter().map(|handle| format!("{handle:#018x}"));
     put("destroyed-keys", !change.destroyed.is_empty(), json!(destroyed.collect::<Vec<_>>()));

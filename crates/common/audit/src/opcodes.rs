@@ -13,7 +13,7 @@ pub struct Opcode {
 }
 
 /// Commands that are the cluster's own housekeeping, or steps of another command.
-const NOT_MANAGEMENT: [&str; 16] = [
+const NOT_MANAGEMENT: [&str; 17] = [
     crate::callers::COMMAND,
     "report-uses",
     crate::records::LOGIN_ADDRESS,
@@ -23,6 +23,7 @@ const NOT_MANAGEMENT: [&str; 16] = [
     "refund-login",
     "see-logins",
     "remask",
+    "link-objects",
     "rotate-secrets",
     "merge-failures",
     "update-member",

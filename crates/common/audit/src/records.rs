@@ -109,9 +109,12 @@ pub struct ChangeRecord {
     /// The labels of the first `handles`. A key that it renames has its old label first.
     #[prost(message, repeated, tag = "40")]
     pub labels: Vec<KeyLabel>,
-    /// The KMS aliases that it makes or moves.
+    /// The KMS aliases and KMIP names that it makes or moves.
     #[prost(message, repeated, tag = "41")]
     pub aliases: Vec<KeyAlias>,
+    /// The keys of those of its objects that are parts of one, and of those that it has linked.
+    #[prost(message, repeated, tag = "47")]
+    pub links: Vec<KeyPartLink>,
     /// The number of `target_user`, if that user existed before.
     #[prost(uint32, tag = "42")]
     pub target_number: u32,
@@ -140,13 +143,27 @@ pub struct KeyLabel {
     pub label: String,
 }
 
-/// A KMS alias.
+/// The key that an object belongs to.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct KeyPartLink {
+    /// A version, a public half or a certificate.
+    #[prost(uint64, tag = "1")]
+    pub handle: u64,
+    /// The handle of its key's first version.
+    #[prost(uint64, tag = "2")]
+    pub key: u64,
+    /// Its label is no name of the key.
+    #[prost(bool, tag = "3")]
+    pub is_public_half: bool,
+}
+
+/// A KMS alias, or a KMIP name.
 #[derive(Clone, PartialEq, Message)]
 pub struct KeyAlias {
-    /// `alias/…`.
+    /// `alias/…`, or the name.
     #[prost(string, tag = "1")]
     pub alias: String,
-    /// The id of its KMS key.
+    /// The id of its KMS key or KMIP object.
     #[prost(string, tag = "2")]
     pub key_id: String,
 }

@@ -171,6 +171,14 @@ pub enum ProblemKind {
     SettingsPending = 67,
     /// The appliances have different settings, besides their zones.
     SettingsDiffer = 68,
+    /// A key's scheduled rotation is due, and is refused.
+    RotationFailing = 69,
+    /// A rotated key has a certificate, but none for its newest version.
+    CertificateOutdated = 70,
+    /// The public key that programs find is not that of their private key.
+    PublicKeyOutdated = 71,
+    /// Several private keys match a public key or a certificate.
+    KeyAmbiguous = 72,
 }
 
 impl Problem {
@@ -300,6 +308,10 @@ impl ProblemKind {
             Self::AppliancesNotRequired => "appliances-not-required",
             Self::SettingsPending => "settings-pending",
             Self::SettingsDiffer => "settings-differ",
+            Self::RotationFailing => "rotation-failing",
+            Self::CertificateOutdated => "certificate-outdated",
+            Self::PublicKeyOutdated => "public-key-outdated",
+            Self::KeyAmbiguous => "key-ambiguous",
             Self::NameUnresolved => "name-unresolved",
             Self::EarlierAccess => "earlier-access",
             Self::MemberListOutdated => "member-list-outdated",

@@ -82,13 +82,14 @@ impl AuditorAccess {
     /// A key's uses from this day on; `None` while they are being read.
     pub(crate) fn history(
         &self,
-        handle: u64,
+        (handle, key_parts): (u64, Vec<u64>),
         first_day: u64,
         began: Instant,
     ) -> Option<SearchOutcome<KeyHistory>> {
         let since = strongroom_audit::json::time(first_day * DAY_SECONDS * 1000);
         let filter = RecordFilter {
             key: Some(handle.to_string()),
+            key_parts,
             since: Some(since),
             ..RecordFilter::default()
         };

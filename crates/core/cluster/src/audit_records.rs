@@ -3,6 +3,7 @@
 use strongroom_store::audit::{ActorKind, ChangeRecord, HeadRecord};
 use strongroom_vault::limits::{HSM_ID_CHARS_MAX, USER_NAME_CHARS_MAX};
 use strongroom_vault::requests::RequestCommand;
+use strongroom_vault::whole_key::KeyCommand;
 use strongroom_vault::{
     Actor, AttributeFlags, Command, Entry, LogIndex, NodeId, Outcome, Refusal, Role, State,
 };
@@ -114,6 +115,10 @@ fn target_role(state: &State, command: &Command) -> u32 {
         | Command::RefundLogin { user, .. } => state.user(*user).map(|user| user.role),
         Command::ActivateCluster { .. } => Some(Role::UnactivatedAdmin),
         Command::ResetGatewayUser { .. } => Some(Role::CryptoUser),
+        Command::WholeKey(command) => match **command {
+            KeyCommand::Share { role, .. } => Some(role),
+            _ => None,
+        },
         _ => None,
     };
     role.map_or(0, |role| role as u32)
@@ -170,6 +175,7 @@ pub(crate) fn after(record: &mut ChangeRecord, result: &Result<Outcome, Refusal>
 
     crate::lifecycle_records::add_events(record, state.key_events(), state.keeps_deleted_keys());
     crate::name_records::add_labels(record, state);
+    crate::name_records::add_links(record, state);
 }
 
 /// A command's name in the audit log: part of the format, never changed.
@@ -245,6 +251,12 @@ fn name(command: &Command) -> &'static str {
         Command::WriteRecords { .. } => "write-records",
         Command::RunSchedule { .. } => "run-schedule",
         Command::Lifecycle(command) => crate::lifecycle_records::name(command),
+        Command::WholeKey(command) => match **command {
+            KeyCommand::Link { .. } => "link-objects",
+            KeyCommand::Restrict { .. } => "set-meta",
+            KeyCommand::Share { .. } => "share-object",
+            KeyCommand::Delete { .. } => "destroy-object",
+        },
         Command::Tick { .. } => "tick",
         Command::ConfirmClock => "confirm-clock",
         Command::AcceptLoss => "accept-loss",
@@ -289,6 +301,10 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::LeaseUses { handle, .. }
         | Command::UseKey { handle, .. } => (vec![handle.0], String::new()),
         Command::ShareObject { handle, name, .. } => (vec![handle.0], cut(name)),
+        Command::WholeKey(command) => match &**command {
+            KeyCommand::Share { handle, name, .. } => (vec![handle.0], cut(name)),
+            command => (Vec::from_iter(command.handle().map(|it| it.0)), String::new()),
+        },
         Command::GenerateToken { key, .. } if key.0 != 0 => (vec![key.0], String::new()),
         Command::Approved { command, .. } | Command::OwnerSigned { command, .. } => {
             targets(state, command)

@@ -368,6 +368,8 @@ impl Connection {
                 self.once(|this| this.change_requests(RequestCommand::SetEnforcement(m.enforced)))
             }
             Operation::SetApprovers(m) => self.once(|this| this.set_approvers(m)),
+            Operation::KeyParts(m) => self.key_parts(m).map(Some),
+            Operation::DeleteKey(m) => self.once(|this| this.delete_key(m)),
             Operation::ListKeys(m) => self.list_keys(&m).map(Some),
             Operation::LastUses(m) => self.last_uses(&m).map(Some),
             Operation::AttestKey(m) => self.attest_key(&m).map(Some),

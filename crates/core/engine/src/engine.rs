@@ -22,6 +22,7 @@ use crate::cluster::time::RunningClock;
 use crate::connection::{Channel, Connection};
 use crate::error::Error;
 use crate::keys::leases::UseLeases;
+use crate::keys::scheduled_rotation::RotationFailures;
 use crate::low_priority::SlowWorkQueue;
 use crate::masking::cache::ContentCache;
 use crate::masking::content::ObjectContent;
@@ -72,6 +73,9 @@ pub struct Engine {
     /// Charges of attempts with a previous password that this HSM has yet to give back.
     pub(crate) failed_refunds: Mutex<Vec<(UserId, LogIndex)>>,
     pub(crate) remasking: RemaskTask,
+    pub(crate) rotation_failures: RotationFailures,
+    /// Since when none of the objects that wait for their links can be read.
+    pub(crate) link_failing_since_ms: Mutex<Option<u64>>,
     /// The HSM is stopping, so clients go elsewhere.
     draining: AtomicBool,
     /// The audit log is full, so this HSM serves only requests to prune it.
@@ -128,6 +132,8 @@ impl Engine {
             refused_changes: RefusalLimiter::default(),
             failed_refunds: Mutex::default(),
             remasking: RemaskTask::default(),
+            rotation_failures: RotationFailures::default(),
+            link_failing_since_ms: Mutex::default(),
             draining: AtomicBool::new(false),
             log_full: AtomicBool::new(false),
             seen: AtomicU64::new(0),
@@ -235,7 +241,7 @@ impl Engine {
     }
 
     /// Periodic work; the process calls it every second. It flushes and reports key uses, drops destroyed objects and
-    /// long-absent clients and logins, settles logins from a cut-off, re-masks objects, returns leased uses, and
+    /// long-absent clients and logins, settles logins from a cut-off, re-masks and links objects, returns leased uses, and
     /// rotates due keys. It may wait for the majority.
     pub fn housekeeping(&self) {
         self.follow_audit_policy();
@@ -272,6 +278,13 @@ impl Engine {
             }
             if let Err(error) = self.expire_requests() {
                 tracing::warn!("cannot remove an expired quorum request; will retry: {error}");
+            }
+            if self.replicator.leads()
+                && let Err(error) = self.link_objects()
+            {
+                tracing::warn!(
+                    "cannot link public keys and certificates to their keys; will retry: {error}"
+                );
             }
             if let Err(error) = self.run_schedules() {
                 tracing::warn!("cannot run a scheduled rotation or deletion; will retry: {error}");

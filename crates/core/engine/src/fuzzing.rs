@@ -84,7 +84,15 @@ pub fn session_object(
 ) -> Vec<u8> {
     let content = ObjectContent::new(&meta, key, attributes);
     let (handle, owner) = (Handle(SESSION_HANDLE), UserId(3));
-    let object = Object { handle, id: ObjectId::default(), owner, version: 1, created_ms: 0, meta };
+    let object = Object {
+        handle,
+        id: ObjectId::default(),
+        owner,
+        version: 1,
+        created_ms: 0,
+        link: None,
+        meta,
+    };
     let kept = SessionObject { object, session: 2, login: Some(LoginId(7)), content };
     masked_objects::encode(&ClientCopy::Object(Arc::new(kept))).to_vec()
 }

@@ -28,6 +28,12 @@ impl KeyPermissions {
         *self == Self::default()
     }
 
+    /// Ends a share, also one that a deleted key has kept from the time when the user was deleted.
+    pub(crate) fn remove_user(&mut self, user: UserId) {
+        self.shared.remove(&user);
+        self.deleted_users.remove(&user);
+    }
+
     /// Whether its approvers are named.
     pub fn has_named_approvers(&self) -> bool {
         !self.approvers.is_empty()

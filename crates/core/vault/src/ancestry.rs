@@ -117,8 +117,8 @@ impl State {
         self.owns(who, key).is_ok() || (is_party && is_enforced(AttackGuard::TransferredWallets))
     }
 
-    /// The keys that a transfer of these moves: with their versions and their wallet's descendants, as far as those have
-    /// the same owner.
+    /// The keys that a transfer of these moves: with all their parts and their wallet's descendants, as far as those are
+    /// live and have the same owner.
     #[must_use]
     pub fn keys_moving_with(&self, keys: &[Handle]) -> BTreeSet<Handle> {
         let owner = keys.first().and_then(|key| self.object(*key)).map(|key| key.owner);
@@ -128,7 +128,14 @@ impl State {
         let descendants =
             wallet_keys.filter(|it| ancestors(&it.meta).any(|it| keys.contains(&it.handle)));
         let all = versions.filter_map(|key| self.object(key)).chain(descendants);
-        all.filter(|it| Some(it.owner) == owner).map(|it| it.handle).collect()
+        let is_moved = |it: &&Object| Some(it.owner) == owner && self.object(it.handle).is_some();
+        let moved = all.filter(is_moved).map(|it| it.handle);
+        if self.level() < crate::level::LINKS_KEY_PARTS {
+            return moved.collect();
+        }
+        let whole_keys = BTreeSet::from_iter(moved.map(|it| self.key_of(it)));
+        let parts = whole_keys.into_iter().flat_map(|key| self.key_parts(key));
+        parts.filter(is_moved).map(|it| it.handle).collect()
     }
 
     /// The key whose approvals a use or change of `object` needs, if any: itself or an ancestor.

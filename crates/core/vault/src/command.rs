@@ -566,6 +566,8 @@ pub enum Command {
     },
     /// Undeletes, purges, rescues or transfers keys.
     Lifecycle(Box<LifecycleCommand>),
+    /// Links, restricts, shares or deletes a whole key.
+    WholeKey(Box<crate::whole_key::KeyCommand>),
     /// Files or decides a quorum request, or sets who approves.
     Request(Box<crate::requests::RequestCommand>),
     /// Adds a batch of an HSM's last uses of keys (`System`).
@@ -615,6 +617,8 @@ pub struct NewObject {
     pub owner: UserId,
     /// Metadata.
     pub meta: ObjectMetadata,
+    /// For a private key, a public key or a certificate. Without it, the leader reads the blob later.
+    pub public_key: Option<crate::whole_key::PublicKeyHash>,
     /// Key material and immutable attributes, sealed under the masking key.
     pub blob: Vec<u8>,
 }

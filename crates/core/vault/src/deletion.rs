@@ -34,7 +34,7 @@ pub struct DeletedKey {
     pub id: Handle,
     /// It may be a deleted user.
     pub owner: UserId,
-    /// The time from its creation to its deletion.
+    /// The time from its creation to its deletion. From level 5 on, from its key's first version.
     pub lifetime_ms: u64,
     /// How long it is kept.
     pub retention: RetentionPeriod,

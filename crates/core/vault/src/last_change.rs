@@ -35,6 +35,8 @@ impl Command {
             | Self::Requested { command, .. }
             | Self::OwnerSigned { command, .. } => command.needs_backup(),
             Self::Lifecycle(command) => **command != crate::lifecycle::LifecycleCommand::Expire,
+            // A restored cluster makes the links again.
+            Self::WholeKey(command) => command.handle().is_some(),
             Self::Request(command) => matches!(
                 **command,
                 RequestCommand::SetEnforcement(_) | RequestCommand::SetApprovers { .. }

@@ -30,6 +30,9 @@ pub struct LastUse {
     /// For a key from a backup: its uses before this time are unknown.
     #[prost(uint64, tag = "6")]
     pub tracked_since_ms: u64,
+    /// When another part of its key was deleted that is destroyed now. That part may have been used until then.
+    #[prost(uint64, tag = "7")]
+    pub part_deleted_ms: u64,
 }
 
 impl LastUse {
@@ -37,9 +40,11 @@ impl LastUse {
     pub fn merge(&mut self, other: Self) {
         let is_exported = self.is_exported || other.is_exported;
         let tracked_since_ms = self.tracked_since_ms.max(other.tracked_since_ms);
+        let part_deleted_ms = self.part_deleted_ms.max(other.part_deleted_ms);
         if other.time_ms >= self.time_ms {
             *self = other;
         }
+        self.part_deleted_ms = part_deleted_ms;
         (self.is_exported, self.tracked_since_ms) = (is_exported, tracked_since_ms);
     }
 }

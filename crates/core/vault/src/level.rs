@@ -17,7 +17,8 @@ use crate::{Member, Refusal, State};
 /// | 2 | running time, and corrections of the clock; a recovery skips handles and restarts waiting periods; the owner unlocks an admin; a record disables its keys; reworded refusals; members' names; rotation of passwords; auditors; long generic secrets and X25519 keys of type CKK_EC_EDWARDS in personality `token`; open charges of logins; Brainpool and BIP-32 keys, CKA_DERIVE_TEMPLATE; records' keys that take a caller's IV |
 /// | 3 | the cluster releases a member before it is removed; a restore begins a lineage; a recovery records where it branched off; the index of the last change; the owner's settings, a new customerCA, and the reset of an admin's password; an admin's replication needs the `user` quorum; a permanent policy keeps its use count; logins by token or key |
 /// | 4 | `apply` checks that the kit which has signed a command is still the owner's; the owner resets a gateway's user; records of the owner's unfinished commands and of the kit's origin; deleted keys and users are kept; keys are rescued and transferred; an object has its time of creation; quorum requests, named approvers, and approvers' keys on curves; keys' last uses; the caller of a gateway's write; subjects that end in `*`, and issuers' keys with their algorithm; rules about appliances; an audit head names its certificate's issuer |
-pub const LEVEL: u32 = 4;
+/// | 5 | public halves and certificates are linked to their keys; taking a right away binds all versions; a deleted certificate is kept; the limit of versions counts live ones; a trusted public key is not rotated |
+pub const LEVEL: u32 = 5;
 
 /// The first level at which the state holds the token's serial number.
 const HOLDS_SERIAL_NUMBER: u32 = 1;
@@ -89,6 +90,9 @@ pub const ISSUER_KEYS_HAVE_ALGORITHMS: u32 = 4;
 pub const HAS_APPLIANCE_RULES: u32 = 4;
 /// The first level at which `apply` keeps the proposer's [`crate::AuditHead::cluster_certificate`].
 pub(crate) const AUDIT_HEAD_NAMES_ISSUER: u32 = 4;
+
+/// The first level with [`crate::whole_key::KeyLink`] and [`crate::whole_key::KeyCommand`].
+pub const LINKS_KEY_PARTS: u32 = 5;
 
 impl State {
     /// The log's level. It never falls.

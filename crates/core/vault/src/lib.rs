@@ -19,6 +19,7 @@
 //! - [`level`], [`clock`], [`limits`]: mixed versions, time, and the one table of limits.
 //! - [`codec`]: entries and records as bytes.
 //! - `replicator`, [`wait`]: how an engine gets an entry agreed on, and waits for it.
+//! - [`whole_key`]: which objects are one key.
 //! - [`deletion`], [`rescue`], [`lifecycle`], `object_set`: keys that come back, or change their owner.
 //! - `last_change`, `restore`, `salvage`: when a backup is due, and what survives a restore, or damage to the store.
 
@@ -65,6 +66,7 @@ pub mod trust;
 mod user;
 pub mod user_records;
 pub mod wait;
+pub mod whole_key;
 
 pub use access::{KeyPermissions, NamedApprovers};
 pub use apply::OwnerId;

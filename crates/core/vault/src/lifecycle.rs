@@ -41,7 +41,7 @@ pub enum LifecycleCommand {
     },
     /// Gives keys another owner, with all that [`crate::State::keys_moving_with`] adds (their owner, or an admin).
     Transfer {
-        /// A key, and its public half if it has one.
+        /// A key, and below level 5 its public half.
         keys: Vec<Handle>,
         /// The new owner.
         to: NewOwner,
@@ -97,6 +97,10 @@ pub struct KeyEvents {
     pub kept: Vec<Handle>,
     /// The wall time until which they, or a deleted user, are kept.
     pub kept_until_ms: u64,
-    /// Undeleted, rescued, inserted as a version, or given another owner.
+    /// Undeleted, rescued, inserted as a version, given another owner, or changed with their whole key.
     pub changed: Vec<Handle>,
+    /// Made, if they have a public key.
+    pub created: Vec<Handle>,
+    /// Linked to a key.
+    pub linked: Vec<Handle>,
 }

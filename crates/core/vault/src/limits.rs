@@ -193,6 +193,16 @@ pub const ROTATION_SECONDS_MIN: u64 = 1;
 pub const ROTATION_SECONDS_MAX: u64 = 100 * 366 * 24 * 3600;
 /// Versions of one key.
 pub const VERSIONS_MAX: u32 = 1000;
+/// A version's number from level 5 on, which the external key store writes in 3 bytes.
+pub const VERSION_NUMBER_MAX: u32 = (1 << 24) - 1;
+/// Public halves that one rotation replaces.
+pub const ROTATED_HALVES_MAX: usize = 16;
+/// Objects that one entry links.
+pub const LINKS_PER_ENTRY_MAX: usize = 512;
+/// An owner's copies of one private key. With more, every further public key or certificate is ambiguous.
+pub const KEY_COPIES_MAX: usize = 64;
+/// Public keys and certificates that a private key's arrival or deletion links, the newest first.
+pub const RELINKED_PARTS_MAX: usize = 64;
 /// Blocks of one key's uses that may still be given back.
 pub const LEASES_MAX: usize = 64;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::limits::{ID_BYTES_MAX, LABEL_BYTES_MAX, META_MORE_BYTES_MAX, META_VALUE_BYTES_MAX};
+use crate::whole_key::KeyLink;
 use crate::{Handle, ObjectId, UserId};
 
 /// The boolean attributes of an object, one bit each.
@@ -151,6 +152,8 @@ pub struct Object {
     pub version: u64,
     /// The wall time of its creation; 0 below level 4, and for a session object.
     pub created_ms: u64,
+    /// `None` below level 5, for a session object, and for a class without a public key.
+    pub link: Option<KeyLink>,
     /// Metadata.
     pub meta: ObjectMetadata,
 }

@@ -1,6 +1,6 @@
 //! Objects and records outside the live tables, with all that belongs to them.
 
-use crate::rules::{Rules, UseLedger};
+use crate::rules::{KeyVersion, Rules, UseLedger};
 use crate::user_records::UserRecord;
 use crate::{Handle, KeyPermissions, Object, State};
 
@@ -31,6 +31,13 @@ impl CompleteObject {
     #[must_use]
     pub fn first_version(&self) -> Handle {
         self.rules.version.map_or(self.object.handle, |version| version.first)
+    }
+
+    /// Hides it from searches by name. Without a number of its own, it gets this one.
+    pub(crate) fn mark_replaced(&mut self, number: u32) {
+        let unnumbered = KeyVersion { first: self.object.handle, number, replaced: true };
+        self.rules.version =
+            Some(KeyVersion { replaced: true, ..self.rules.version.unwrap_or(unnumbered) });
     }
 
     /// Whether it has a quorum or a policy.
@@ -86,9 +93,20 @@ impl State {
         }
     }
 
+    /// A copy of a live or deleted object.
+    pub(crate) fn stored_complete(&self, handle: Handle) -> Option<CompleteObject> {
+        let live = self.object(handle).map(|object| self.with_rows(object.clone()));
+        live.or_else(|| self.deleted.object(handle).cloned())
+    }
+
     fn complete(&self, object: &Object) -> CompleteObject {
-        let (handle, mut object) = (object.handle, object.clone());
+        let mut object = object.clone();
         self.mark_guarded_ancestors(&mut object.meta);
+        self.with_rows(object)
+    }
+
+    fn with_rows(&self, object: Object) -> CompleteObject {
+        let handle = object.handle;
         CompleteObject {
             object,
             access: self.access(handle).cloned().unwrap_or_default(),

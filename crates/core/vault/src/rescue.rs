@@ -1,20 +1,24 @@
 //! Finds keys in a backup's state, and plans how they come back into the present one (from level 4 on).
 //!
-//! A key comes with all its versions and its public half, and a wallet's key with those descendants that have a quorum or
+//! A key comes with all its versions, public halves and certificates, and a wallet's key with those descendants that have a quorum or
 //! a policy, since they bind their children only while they exist. A KMS key or a KMIP object comes with its record and
 //! that record's children. Each keeps its handle unless another object has it. Credentials never come back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use aws_lc_rs::digest::{SHA256, digest};
-use cryptoki_sys::{CKO_PRIVATE_KEY, CKO_PUBLIC_KEY};
+use cryptoki_sys::CKO_PUBLIC_KEY;
 
 use crate::ancestry::{Ancestor, ancestors, set_ancestors};
 use crate::deletion::KEPT_RECORD_PREFIX;
+use crate::level::LINKS_KEY_PARTS;
 use crate::restore::HANDLES_LEFT_OUT;
+use crate::state::is_public_part;
 use crate::user_records::UserRecord;
+use crate::whole_key::LinkState;
 use crate::{
-    CompleteObject, Handle, NamedApprovers, Object, ObjectId, ObjectSet, Role, State, UserId,
+    AttributeFlags, CompleteObject, Handle, NamedApprovers, Object, ObjectId, ObjectSet, Role,
+    State, UserId,
 };
 
 /// How the names of KMS keys' and KMIP objects' records begin.
@@ -30,6 +34,10 @@ pub struct KeySelection {
 }
 
 impl KeySelection {
+    fn names(&self, object: &Object) -> bool {
+        self.labels.contains(&object.meta.label) || self.handles.contains(&object.handle)
+    }
+
     /// What has selected nothing of these sets, for people.
     #[must_use]
     pub fn unmatched(&self, sets: &[ObjectSet]) -> Vec<String> {
@@ -104,12 +112,20 @@ impl State {
         sets.into_iter().map(|set| planner.item(set)).collect()
     }
 
+    /// The objects of a backup whose public keys [`State::link_backup`] needs. A key's parts have one owner.
+    pub fn unidentified_near(
+        &self,
+        selection: &KeySelection,
+    ) -> impl Iterator<Item = &Object> + use<'_> {
+        let named = self.unidentified_objects().filter(|it| selection.names(it));
+        let owners = BTreeSet::from_iter(named.map(|it| it.owner));
+        self.unidentified_objects().filter(move |it| owners.contains(&it.owner))
+    }
+
     /// The selected keys of a backup's state.
     #[must_use]
     pub fn select_for_rescue(&self, selection: &KeySelection) -> Vec<ObjectSet> {
-        let is_named = |it: &Object| {
-            selection.labels.contains(&it.meta.label) || selection.handles.contains(&it.handle)
-        };
+        let is_named = |it: &Object| selection.names(it);
         let names =
             BTreeSet::from_iter(selection.labels.iter().flat_map(|it| record_names_for(it)));
         let is_named_record = |it: &UserRecord| record_names(it).any(|name| names.contains(name));
@@ -117,25 +133,28 @@ impl State {
             || self.user_records.iter().chain(self.deleted.iter().flat_map(|it| &it.set.records));
         let held = BTreeSet::from_iter(records().flat_map(|it| &it.keys).map(|key| key.handle));
         let plain = || self.stored_objects_after(Handle(0)).filter(|it| !held.contains(&it.handle));
-        let first = |it: &Object| self.stored_first_version(it.handle);
-        let mut firsts = BTreeSet::from_iter(plain().filter(|it| is_named(it)).map(first));
+        // A private key may have been deleted on purpose, so its public key's name does not bring it back.
+        let is_half = |it: &&Object| it.meta.class == CKO_PUBLIC_KEY;
+        let (halves, others): (Vec<_>, Vec<_>) =
+            plain().filter(|it| is_named(it)).partition(is_half);
+        let halves =
+            BTreeSet::from_iter(halves.iter().map(|it| self.stored_first_version(it.handle)));
+        let mut keys = BTreeSet::from_iter(others.iter().map(|it| self.key_of(it.handle)));
         let is_account = |it: &&Object| {
             (self.is_guarded(it.handle)
                 || self.deleted.object(it.handle).is_some_and(CompleteObject::is_guarded))
-                && ancestors(&it.meta).any(|it| firsts.contains(&it.handle))
+                && ancestors(&it.meta).any(|it| keys.contains(&it.handle))
         };
-        let accounts = Vec::from_iter(plain().filter(is_account).map(first));
-        firsts.extend(accounts);
-        let half = |it: &Object| (it.owner, it.meta.key_type, it.meta.check_value);
-        let private =
-            plain().filter(|it| it.meta.class == CKO_PRIVATE_KEY && firsts.contains(&first(it)));
-        let pairs = BTreeSet::from_iter(
-            private.map(half).filter(|(.., check_value)| check_value.is_some()),
-        );
-        let public =
-            plain().filter(|it| it.meta.class == CKO_PUBLIC_KEY && pairs.contains(&half(it)));
-        firsts.extend(public.map(first));
-        let keys = plain().filter(|it| firsts.contains(&first(it))).map(|object| {
+        let accounts = Vec::from_iter(plain().filter(is_account).map(|it| self.key_of(it.handle)));
+        keys.extend(accounts);
+        let superseded =
+            BTreeSet::from_iter(keys.iter().flat_map(|key| self.superseded_parts(*key)));
+        let is_selected = |it: &&Object| {
+            selection.handles.contains(&it.handle)
+                || halves.contains(&self.stored_first_version(it.handle))
+                || (keys.contains(&self.key_of(it.handle)) && !superseded.contains(&it.handle))
+        };
+        let keys = plain().filter(is_selected).map(|object| {
             self.deleted
                 .get(object.handle)
                 .map_or_else(|| self.object_set(object), |it| it.set.clone())
@@ -169,6 +188,10 @@ struct RescuePlanner<'a> {
     located: BTreeMap<ObjectId, Handle>,
     /// The present first versions of the keys of which the cluster has a version, by the backup's.
     families: BTreeMap<Handle, Handle>,
+    /// The present owners of the keys of which the cluster has a secret or private version.
+    owners: BTreeMap<Handle, UserId>,
+    /// A selected version of each key, by the backup's first version.
+    versions: BTreeMap<Handle, CompleteObject>,
     /// New handles, by the backup's.
     changed: BTreeMap<Handle, Handle>,
 }
@@ -185,7 +208,24 @@ impl<'a> RescuePlanner<'a> {
             Some((it.first_version(), present.stored_first_version(*located.get(&it.object.id)?)))
         };
         let families = sets.iter().flat_map(|set| &set.objects).filter_map(family).collect();
-        Self { present, backup, located, families, changed: BTreeMap::new() }
+        let versions = sets
+            .iter()
+            .flat_map(|set| &set.objects)
+            .map(|it| (it.first_version(), it.clone()))
+            .collect();
+        let owner = |it: &CompleteObject| {
+            Some((
+                backup.key_of(it.object.handle),
+                present.stored_object(*located.get(&it.object.id)?)?.owner,
+            ))
+        };
+        let owners = sets
+            .iter()
+            .flat_map(|set| &set.objects)
+            .filter(|it| !is_public_part(&it.object))
+            .filter_map(owner)
+            .collect();
+        Self { present, backup, located, families, owners, versions, changed: BTreeMap::new() }
     }
 
     fn item(&mut self, original: ObjectSet) -> RescueItem {
@@ -194,8 +234,14 @@ impl<'a> RescuePlanner<'a> {
         let (id, owner) = of_record.or(of_object).unwrap_or_default();
         let name = self.backup.owner_name(owner).unwrap_or_default().to_owned();
         let mut notes = Vec::new();
-        let status = match (self.presence(&original), self.user(owner)) {
+        let present_owner = self.present_owner(&original);
+        let status = match (self.presence(&original), present_owner.or_else(|| self.user(owner))) {
             (Some(status), _) => status,
+            (None, Some(user)) if Some(user) != self.user(owner) => {
+                let receiver = self.present.owner_name(user).unwrap_or_default();
+                notes.push(format!("it goes to {receiver}, who owns the key now"));
+                RescueStatus::Missing(self.translate(original.clone(), user, &mut notes))
+            }
             (None, Some(user)) => {
                 if user != owner {
                     notes.push(format!("its owner {name} is another user of that name now"));
@@ -208,6 +254,13 @@ impl<'a> RescuePlanner<'a> {
         };
         let was_deleted = self.backup.deleted.get(id).is_some();
         RescueItem { original, owner: name, was_deleted, status, notes }
+    }
+
+    /// The user who owns the other versions of a set's key now, if the cluster has any.
+    fn present_owner(&self, set: &ObjectSet) -> Option<UserId> {
+        let part = set.objects.first().filter(|_| self.present.level() >= LINKS_KEY_PARTS)?;
+        let owner = self.owners.get(&self.backup.key_of(part.object.handle))?;
+        self.present.user(*owner).map(|user| user.id)
     }
 
     /// `None` if the cluster has nothing of the set.
@@ -332,14 +385,50 @@ impl<'a> RescuePlanner<'a> {
         *self.families.entry(first).or_insert(first_here)
     }
 
+    /// Points a link at the key's present handle. If the key is not selected, the cluster looks for it.
+    fn translate_link(&mut self, object: &mut Object, owner: UserId) {
+        let version = object.linked_key().and_then(|key| self.versions.get(&key)).cloned();
+        let key = version.map(|it| self.first_version(&it, owner, &mut Vec::new()));
+        let Some(link) = object.link.as_mut() else { return };
+        link.state = match (link.state, key) {
+            (LinkState::Created(_), Some(key)) => LinkState::Created(key),
+            (LinkState::Inferred(_), Some(key)) => LinkState::Inferred(key),
+            (LinkState::Unlinked, _) => LinkState::Unlinked,
+            _ => LinkState::Pending,
+        };
+    }
+
+    /// Takes the rights from a version that an older one has lost since the backup. Returns whether it had any of them.
+    ///
+    /// What the older one lacked before is no withdrawn right: a retired version may not sign, while its successor does.
+    fn bind_newer_version(&self, key: &mut CompleteObject, old_first: Handle) -> bool {
+        let older = self.present.latest_version(key.first_version());
+        let Some(now) = older.filter(|it| it.version_number() < key.version_number()) else {
+            return false;
+        };
+        let mut versions =
+            self.backup.stored_versions(old_first).filter_map(|it| self.backup.stored_complete(it));
+        let Some(then) = versions.find(|it| it.object.id == now.object.id) else { return false };
+        let before = (key.object.meta.flags, key.access.shared.len());
+        let added =
+            now.object.meta.flags.restrictions().0 & !then.object.meta.flags.restrictions().0;
+        key.object.meta.flags = key.object.meta.flags.restricted(AttributeFlags(added));
+        let users = then.access.shared.iter().filter_map(|id| self.user(*id));
+        for user in users.filter(|it| !now.access.shared.contains(it)) {
+            key.access.shared.remove(&user);
+        }
+        before != (key.object.meta.flags, key.access.shared.len())
+    }
+
     fn translate_object(
         &mut self,
         key: &mut CompleteObject,
         owner: UserId,
         notes: &mut Vec<String>,
     ) {
-        let first = self.first_version(key, owner, notes);
-        let CompleteObject { object, access, rules, ledger } = key;
+        let (old_first, first) = (key.first_version(), self.first_version(key, owner, notes));
+        self.translate_link(&mut key.object, owner);
+        let CompleteObject { object, access, rules, .. } = key;
         let old = object.handle;
         (object.handle, object.owner) = (self.handle(old), owner);
         if object.handle != old {
@@ -355,21 +444,27 @@ impl<'a> RescuePlanner<'a> {
         rules.version.iter_mut().for_each(|version| version.first = first);
         access.deleted_users.clear();
         access.approvers = self.approvers(std::mem::take(&mut access.approvers));
-        for id in std::mem::take(&mut access.shared) {
+        let users = std::mem::take(&mut access.shared);
+        let present_user = |id| self.user(id).filter(|user| *user != owner);
+        access.shared = users.iter().filter_map(|id| present_user(*id)).collect();
+        if self.present.level() >= LINKS_KEY_PARTS
+            && (self.bind_newer_version(key, old_first) | self.present.bind_arrival(key))
+        {
+            notes.push("it gets the restrictions that its key has now".to_owned());
+        }
+        let CompleteObject { access, rules, ledger, .. } = &*key;
+        for id in users {
             let name = self.backup.owner_name(id).unwrap_or_default();
-            notes.push(
-                match self
-                    .user(id)
-                    .filter(|user| *user != owner)
-                    .inspect(|it| _ = access.shared.insert(*it))
-                {
-                    Some(user) if user == id => format!("it is shared with {name} again"),
-                    Some(_) => format!(
-                        "it is shared with {name} again, who is another user of that name now"
-                    ),
-                    None => format!("it is no longer shared with {name}, who is gone"),
-                },
-            );
+            notes.push(match present_user(id) {
+                Some(user) if !access.shared.contains(&user) => {
+                    format!("it is no longer shared with {name}")
+                }
+                Some(user) if user == id => format!("it is shared with {name} again"),
+                Some(_) => {
+                    format!("it is shared with {name} again, who is another user of that name now")
+                }
+                None => format!("it is no longer shared with {name}, who is gone"),
+            });
         }
         if access.highest_quorum() > self.present.present_voters(access) {
             notes.push("too few users are left for its quorum: bring them back first, or it stays unusable".to_owned());

@@ -47,6 +47,10 @@ const PROTECTS: AttributeFlags = AttributeFlags(
 pub struct Rules {
     /// How it may be used.
     pub policy: KeyPolicy,
+    /// For a version that was replaced: its key's policy, which binds it beside its own. The newest version has that in `policy`.
+    pub key_policy: KeyPolicy,
+    /// When the first version was made; `None` until a rotation from level 5 on.
+    pub key_created_ms: Option<u64>,
     /// By name.
     pub tags: BTreeMap<String, String>,
     /// `None` for a key that has only ever had one version.
@@ -245,6 +249,39 @@ impl KeyPolicy {
         Ok(())
     }
 
+    /// The limits that bind all versions of a key. Use counts and the expiry stay with one version.
+    pub(crate) fn key_wide(&self) -> Self {
+        Self::default().with_key_wide(self.clone())
+    }
+
+    /// The same policy with the [key-wide](Self::key_wide) limits of another.
+    pub(crate) fn with_key_wide(&self, other: Self) -> Self {
+        Self { expires_ms: self.expires_ms, uses_max: self.uses_max, rate: self.rate, ..other }
+    }
+
+    /// The policy that allows only what this one and the key-wide limits of `other` both allow.
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Self {
+        let mechanisms = common(&self.mechanisms, &other.mechanisms, |one, all| all.contains(one));
+        let networks = common(&self.networks, &other.networks, |one, all| {
+            all.iter().any(|it| it == one || (it.prefix <= one.prefix && it.contains(one.address)))
+        });
+        let ends = [self.not_after_ms, other.not_after_ms].into_iter().filter(|it| *it != 0);
+        // An empty list would allow everything, so the policy ends at once instead.
+        let allows_nothing = mechanisms.is_none() || networks.is_none();
+        self.with_key_wide(Self {
+            not_before_ms: self.not_before_ms.max(other.not_before_ms),
+            not_after_ms: ends.chain(allows_nothing.then_some(1)).min().unwrap_or(0),
+            mechanisms: mechanisms.unwrap_or_else(|| self.mechanisms.clone()),
+            // Two full lists can have more in common than a policy holds. Fewer networks allow less, never more.
+            networks: networks.map_or_else(
+                || self.networks.clone(),
+                |it| it.into_iter().take(POLICY_NETWORKS_MAX).collect(),
+            ),
+            ..Self::default()
+        })
+    }
+
     /// The refusal when all uses are spent.
     #[must_use]
     pub fn exhausted(&self) -> Refusal {
@@ -271,14 +308,49 @@ impl KeyPolicy {
     }
 }
 
+/// What two lists both allow, where an empty one allows everything. `None` if that is nothing.
+fn common<T: Clone + Ord>(
+    one: &BTreeSet<T>,
+    other: &BTreeSet<T>,
+    is_within: impl Fn(&T, &BTreeSet<T>) -> bool,
+) -> Option<BTreeSet<T>> {
+    let allows = |list: &BTreeSet<T>, it: &T| list.is_empty() || is_within(it, list);
+    let both = one.union(other).filter(|it| allows(one, it) && allows(other, it));
+    Some(BTreeSet::from_iter(both.cloned())).filter(|it| !it.is_empty() || one.is_empty())
+}
+
+impl RulesChange {
+    /// Whether it sets a limit that binds all versions of a key.
+    #[must_use]
+    pub fn is_key_wide(&self) -> bool {
+        self.mechanisms.is_some()
+            || self.networks.is_some()
+            || self.not_before_ms.or(self.not_after_ms).is_some()
+    }
+}
+
 impl Rules {
+    /// All limits that bind this version, as one policy.
+    #[must_use]
+    pub fn effective_policy(&self) -> KeyPolicy {
+        self.policy.intersection(&self.key_policy)
+    }
+
+    /// The policy of this version's key.
+    pub(crate) fn key_wide_policy(&self) -> KeyPolicy {
+        match self.version {
+            Some(KeyVersion { replaced: true, .. }) => self.key_policy.clone(),
+            _ => self.policy.key_wide(),
+        }
+    }
+
     /// Whether they equal the default.
     pub(crate) fn is_plain(&self) -> bool {
         *self == Self::default()
     }
 
     pub(crate) fn has_policy(&self) -> bool {
-        self.policy != KeyPolicy::default()
+        self.policy != KeyPolicy::default() || self.key_policy != KeyPolicy::default()
     }
 
     /// The first thing that is outside its limit, in words.
@@ -299,7 +371,7 @@ impl Rules {
         if every != 0 && !(ROTATION_SECONDS_MIN..=ROTATION_SECONDS_MAX).contains(&every) {
             return Some("the rotation period must be 1 second to 100 years");
         }
-        self.policy.over_limit()
+        self.policy.over_limit().or_else(|| self.key_policy.over_limit())
     }
 
     /// Whether a tag of a search is one of these.
@@ -411,6 +483,20 @@ mod tests {
 
     fn request(flag: AttributeFlags, now_ms: u64, client: &str) -> KeyUseRequest {
         KeyUseRequest { mechanism: 1, flag, now_ms, client: client.parse().ok() }
+    }
+
+    #[test]
+    fn intersection_of_full_network_lists_fits_a_policy() {
+        let policy = |wide: u8, narrow: u8| {
+            let hosts =
+                (1..POLICY_NETWORKS_MAX).map(|host| network(&format!("{narrow}.0.0.{host}"), 32));
+            KeyPolicy {
+                networks: hosts.chain([network(&format!("{wide}.0.0.0"), 8)]).collect(),
+                ..KeyPolicy::default()
+            }
+        };
+        let both = policy(10, 11).intersection(&policy(11, 10));
+        assert_eq!((both.over_limit(), both.networks.len()), (None, POLICY_NETWORKS_MAX));
     }
 
     #[test]

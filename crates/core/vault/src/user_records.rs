@@ -1,6 +1,6 @@
 //! A crypto user's records: small named values that change by compare-and-set.
 //!
-//! A front keeps in them what it must remember about keys. The vault never reads a value. It knows what
+//! A front keeps in them what it must remember about keys. The vault reads no value but a KMIP name. It knows what
 //! must hold while no front runs: a record's keys and children end with it, its schedule is carried out, and nobody
 //! uses its keys while it is disabled.
 
@@ -12,6 +12,20 @@ pub const CKR_RECORD_CHANGED: u64 = cryptoki_sys::CKR_VENDOR_DEFINED | 0x5352_00
 
 /// A record whose name begins with this only notes a use, so writing it calls for no backup.
 pub(crate) const USAGE_PREFIX: &str = "usage/";
+
+/// How the value of a KMIP name's record begins: the gateway's format, and the tag of the message's only field.
+const KMIP_NAME_HEADER: [u8; 2] = [1, 0x0a];
+
+/// What a record's keys are for, by the names that the gateways give their records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HolderKind {
+    /// A KMS key. Its materials are numbered as versions.
+    KmsKey,
+    /// A KMIP object.
+    KmipObject,
+    /// The gateway's own needs.
+    Gateway,
+}
 
 /// One record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,6 +121,16 @@ pub struct NewKey {
 }
 
 impl UserRecord {
+    /// What its keys are for.
+    #[must_use]
+    pub fn holder_kind(&self) -> HolderKind {
+        match without_region(&self.name).split_once('/') {
+            Some(("key" | "multi-region", _)) => HolderKind::KmsKey,
+            Some(("object", _)) => HolderKind::KmipObject,
+            _ => HolderKind::Gateway,
+        }
+    }
+
     /// Whether the schedule wants a new key at this time.
     #[must_use]
     pub fn rotation_is_due(&self, now_ms: u64) -> bool {
@@ -137,7 +161,27 @@ impl UserRecord {
     }
 }
 
+/// An emulator puts its region before the names of keys and aliases.
+fn without_region(name: &str) -> &str {
+    name.strip_prefix("region/").and_then(|it| it.split_once('/')).map_or(name, |(_, rest)| rest)
+}
+
 impl UserRecordContent {
+    /// The KMS alias or KMIP name that a record with this name gives its parent. The name is empty if a gateway before 0.6.0
+    /// wrote the record.
+    #[must_use]
+    pub fn key_name<'a>(&'a self, record_name: &'a str) -> Option<&'a str> {
+        let name = without_region(record_name);
+        if !name.starts_with("name/") {
+            return name.starts_with("alias/").then_some(name);
+        }
+        let text = self.value.strip_prefix(&KMIP_NAME_HEADER).and_then(|mut rest| {
+            let length = prost::decode_length_delimiter(&mut rest).ok()?;
+            str::from_utf8(rest.get(..length)?).ok()
+        });
+        Some(text.unwrap_or_default())
+    }
+
     /// About the memory that a record takes, with its places in the indexes.
     pub(crate) fn weight_bytes(&self, name: &str) -> usize {
         256 + 3 * name.len() + 2 * self.parent.len() + self.value.len()

@@ -111,7 +111,7 @@ fn an_object_takes_five_hundred_bytes_at_most_also_after_a_restart() {
             draft(origin, personality, class, key_type, by, &template).expect("a draft").meta;
         (meta.size_bits, meta.check_value) = (256, Some([1, 2, 3]));
         let id = ObjectId(u128::from(number).to_be_bytes());
-        let objects = vec![NewObject { id, owner, meta, blob: vec![1; 100] }];
+        let objects = vec![NewObject { public_key: None, id, owner, meta, blob: vec![1; 100] }];
         vault.apply(Actor::Login(login), Command::CreateObjects { objects });
     }
     let grown = (BYTES.load(Ordering::Relaxed) - before) / OBJECTS as usize;

@@ -19,7 +19,7 @@ const PROGRESS_KEYS: u64 = 100_000;
 pub(crate) struct KeysOptions {
     #[command(flatten)]
     region: RegionOptions,
-    /// Only keys that are older than this, and were certainly not used in it: 90d
+    /// Only keys that are older than this, and had certainly no use of any version or half in it: 90d
     #[arg(long, value_name = "PERIOD", value_parser = period_ms)]
     unused: Option<u64>,
     /// With --unused: also keys without a known use, although uses of the period may be missing
@@ -37,7 +37,7 @@ pub(crate) struct KeysOptions {
     /// Only keys with this tag from `cloudhsm-cli key tag`. KMS's tags don't count
     #[arg(long, value_name = "NAME[=VALUE]", value_parser = NonEmptyStringValueParser::new())]
     tag: Option<String>,
-    /// Only keys with this text in their label or KMS alias
+    /// Only keys with this text in their label, their certificate's label, their KMS alias or their KMIP name
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     label: Option<String>,
     /// The deleted keys that can still come back, instead of the live ones

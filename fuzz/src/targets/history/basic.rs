@@ -199,6 +199,7 @@ impl History {
         let owner = self.state.login(login).map(|login| login.user).expect("an open login");
         let meta = aes(personality);
         let object = |id| NewObject {
+            public_key: None,
             id: ObjectId([id; 16]),
             owner,
             meta: meta.clone(),

@@ -9,9 +9,10 @@ use strongroom_vault::lifecycle::LifecycleCommand;
 use strongroom_vault::rescue::KeySelection;
 use strongroom_vault::rules::{KeyVersion, Network, RateLimit, Rules, RulesChange};
 use strongroom_vault::user_records::{NewKey, RecordTransaction, RecordWrite, UserRecordContent};
+use strongroom_vault::whole_key::{KeyCommand, PublicKeyHash};
 use strongroom_vault::{
-    Actor, AttributeFlags, Command, Handle, KeyPermissions, LogIndex, ObjectMetadata, ObjectSet,
-    Personality, Role,
+    Actor, AttributeFlags, Command, Handle, KeyPermissions, LogIndex, NewObject, ObjectMetadata,
+    ObjectSet, Outcome, Personality, Role,
 };
 
 use super::{History, aes};
@@ -28,6 +29,7 @@ pub(in crate::targets) fn history() -> History {
     history.rescue(admin, alice);
     history.replicas(admin);
     history.records(alice);
+    history.whole_key(alice);
     history
 }
 
@@ -149,6 +151,43 @@ impl History {
             admin,
             LifecycleCommand::InsertVersions { existing: Some((first, 1)), versions }.into(),
         );
+    }
+
+    /// Links a pair, and a copy of its public key later. Restricts, shares and deletes another key.
+    fn whole_key(&mut self, owner: Actor) {
+        let (public_key, flags) =
+            (PublicKeyHash([7; 16]), AttributeFlags::TOKEN | AttributeFlags::PRIVATE);
+        let half = |id, class, public_key| {
+            let meta = ObjectMetadata {
+                class,
+                key_type: Some(CKK_EC),
+                flags,
+                size_bits: 256,
+                ..Default::default()
+            };
+            NewObject { public_key, ..self.new_object(id, meta) }
+        };
+        let objects = vec![
+            half(7, CKO_PUBLIC_KEY, None),
+            half(8, CKO_PUBLIC_KEY, Some(public_key)),
+            half(9, CKO_PRIVATE_KEY, Some(public_key)),
+            self.new_object(10, key_meta()),
+        ];
+        let id = objects[0].id;
+        let Outcome::Created(made) = self.must(owner, Command::CreateObjects { objects }) else {
+            unreachable!()
+        };
+        self.must(
+            Actor::System,
+            KeyCommand::Link { public_keys: vec![(made[0], id, public_key)] }.into(),
+        );
+        let (handle, meta, restrictions) = (made[3], key_meta(), AttributeFlags::default());
+        self.must(owner, KeyCommand::Restrict { handle, version: 1, meta, restrictions }.into());
+        self.must(
+            owner,
+            KeyCommand::Share { handle, name: "bob".to_owned(), role: Role::CryptoUser }.into(),
+        );
+        self.must(owner, KeyCommand::Delete { handle }.into());
     }
 
     /// Writes a record with a key and a child, and rotates the key on schedule.

@@ -179,7 +179,13 @@ impl History {
 
     /// An object of `alice`.
     fn new_object(&self, id: u8, meta: ObjectMetadata) -> NewObject {
-        NewObject { id: ObjectId([id; 16]), owner: self.user("alice").0, meta, blob: vec![id] }
+        NewObject {
+            public_key: None,
+            id: ObjectId([id; 16]),
+            owner: self.user("alice").0,
+            meta,
+            blob: vec![id],
+        }
     }
 }
 

@@ -47,7 +47,7 @@ fn a_stuck_cluster_of_0_2_0_recovers_through_the_upgrade() {
     region.strongroom("upgrade").ok();
     assert!(region.has_problem("cluster-time-stuck"), "{}", region.status());
     has(&use_key(&region).fails(), "as often as its policy allows");
-    has(&region.strongroom("upgrade").arg("--raise").text(), "the log is at level 4");
+    has(&region.strongroom("upgrade").arg("--raise").text(), "the log is at level 5");
     region.wait_until("the key's next period", |_| use_key(&region).output().status.success());
     assert_eq!(region.problems("cluster-time-stuck"), "");
     region.make_key("afterwards").ok();

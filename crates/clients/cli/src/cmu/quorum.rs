@@ -50,7 +50,13 @@ pub(super) fn share(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()
     if !cmu.confirm()? {
         return Ok(());
     }
-    let request = ShareKey { handle: key, user: user.user.clone(), role: user.role, share };
+    let request = ShareKey {
+        handle: key,
+        user: user.user.clone(),
+        role: user.role,
+        share,
+        all_versions: false,
+    };
     cmu.change("shareKey", |session| session.share_key(request))
 }
 

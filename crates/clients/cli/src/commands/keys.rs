@@ -8,9 +8,11 @@ use serde_json::{Value, json};
 use strongroom_client::{Call as _, Search, named_keys};
 use strongroom_files::pem;
 use strongroom_wire::message::{
-    DestroyObject, FindObjects, KeyInfo, SetApprovers, SetAttributes, ShareKey, Template,
+    Attribute, DeleteKey, DestroyObject, FindObjects, KeyInfo, KeyPart, SetApprovers,
+    SetAttributes, ShareKey, Template,
 };
 
+use super::whole_key::{WholeKey, report_left_out};
 use super::{Session, attest, generate, import, last_use, lifecycle, rules, wallets, wrapping};
 use crate::attributes::{self, ulong};
 use crate::error::{Error, Result, bail, unless_deleted, usage};
@@ -26,14 +28,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> 
         KeyCommand::List { filter, max_items, starting_token, verbose } => {
             list(session, filter, starting_token.unwrap_or(0), *max_items, *verbose)
         }
-        KeyCommand::Delete { filter, .. } => {
-            let handle = session.find_one(filter)?;
-            let warning = last_use::recent_use_warning(session, handle);
-            session.destroy_object(DestroyObject { handle })?;
-            warning.inspect(|warning| eprintln!("{warning}"));
-            lifecycle::tell_period(session, handle);
-            Ok(json!({ "message": "Key deleted successfully" }))
-        }
+        KeyCommand::Delete { filter, all_versions, .. } => delete(session, filter, *all_versions),
         KeyCommand::GenerateFile {
             encoding: KeyFileEncoding::KspKeyReference,
             path,
@@ -53,17 +48,14 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> 
             Ok(json!({ "message": "Successfully generated key file" }))
         }
         KeyCommand::SetAttribute { filter, name, value, .. } => {
-            let template = Some(Template { attributes: vec![attributes::change(name, value)?] });
-            let handle = session.find_one(filter)?;
-            session.set_attributes(SetAttributes { handle, template })?;
-            Ok(json!({ "message": "Attribute set successfully" }))
+            set_attribute(session, filter, attributes::change(name, value)?)
         }
         KeyCommand::ListDeleted(args) => lifecycle::list(session, args),
         KeyCommand::Undelete(args) => lifecycle::undelete(session, args),
         KeyCommand::Purge(args) => lifecycle::purge(session, args),
         KeyCommand::Transfer(args) => lifecycle::transfer(session, args),
-        KeyCommand::Share(args) => share(session, args, true),
-        KeyCommand::Unshare(args) => share(session, args, false),
+        KeyCommand::Share { args, all_versions } => share(session, args, *all_versions),
+        KeyCommand::Unshare(args) => unshare(session, args),
         KeyCommand::SetApprovers(args) => {
             let handle = session.find_one(&args.filter)?;
             session.set_approvers(SetApprovers {
@@ -91,12 +83,94 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> 
     }
 }
 
-fn share(session: &mut Session, args: &ShareArgs, share: bool) -> Result<Value> {
+fn delete(session: &mut Session, filter: &[FilterCriterion], all_versions: bool) -> Result<Value> {
+    let handle = session.find_one(filter)?;
+    let (key, warning) =
+        (WholeKey::of(session, handle), last_use::recent_use_warning(session, handle));
+    let mut data = json!({ "message": "Key deleted successfully" });
+    if all_versions {
+        session.delete_key(DeleteKey { handle })?;
+        key.warn_of_ambiguous_parts("deleted");
+    } else {
+        session.destroy_object(DestroyObject { handle })?;
+        let consequence =
+            "to delete a whole key, add --all-versions, and select its newest version";
+        data = report_left_out(data, &key.other_versions(), consequence);
+        key.tell_other_classes();
+    }
+    warning.inspect(|warning| eprintln!("{warning}"));
+    lifecycle::tell_period(session, handle);
+    Ok(data)
+}
+
+fn set_attribute(
+    session: &mut Session,
+    filter: &[FilterCriterion],
+    attribute: Attribute,
+) -> Result<Value> {
+    let (handle, kind, value) =
+        (session.find_one(filter)?, attribute.kind, attribute.value.clone());
+    session.set_attributes(SetAttributes {
+        handle,
+        template: Some(Template { attributes: vec![attribute] }),
+    })?;
+    let data = json!({ "message": "Attribute set successfully" });
+    // Only the newest version is found by name, and trust is given to one version.
+    if matches!(kind, CKA_LABEL | CKA_ID | CKA_TRUSTED) {
+        return Ok(data);
+    }
+    let left_out = WholeKey::of(session, handle).versions_where(|version| {
+        Ok(session.read(version, vec![kind])?.value(kind) != Some(&value))
+    })?;
+    Ok(report_left_out(
+        data,
+        &left_out,
+        "it has another value there. Select a version by its key-reference to change it",
+    ))
+}
+
+fn share(session: &mut Session, args: &ShareArgs, all_versions: bool) -> Result<Value> {
     let handle = session.find_one(&args.filter)?;
-    let (user, role) = (args.user.username.clone(), args.user.role.wire().into());
-    session.share_key(ShareKey { handle, user, role, share })?;
-    let message = if share { "Key shared successfully" } else { "Key unshared successfully" };
-    Ok(json!({ "message": message }))
+    if all_versions {
+        WholeKey::required(session, handle)?;
+    }
+    let left_out = change_share(
+        session,
+        args,
+        ShareKey { handle, share: true, all_versions, ..ShareKey::default() },
+    )?;
+    let consequence =
+        format!("{} can't use it, nor open its data. Add --all-versions", args.user.username);
+    Ok(report_left_out(json!({ "message": "Key shared successfully" }), &left_out, &consequence))
+}
+
+fn unshare(session: &mut Session, args: &ShareArgs) -> Result<Value> {
+    let handle = session.find_one(&args.filter)?;
+    let left_out = change_share(session, args, ShareKey { handle, ..ShareKey::default() })?;
+    let consequence = format!(
+        "{} can still use it. Select it by its key-reference to unshare it",
+        args.user.username
+    );
+    Ok(report_left_out(json!({ "message": "Key unshared successfully" }), &left_out, &consequence))
+}
+
+/// Returns the versions that are not shared as requested afterwards.
+fn change_share(
+    session: &mut Session,
+    args: &ShareArgs,
+    request: ShareKey,
+) -> Result<Vec<KeyPart>> {
+    let (ShareKey { handle, share, .. }, user) = (&request, &args.user.username);
+    let (handle, share) = (*handle, *share);
+    session.share_key(ShareKey {
+        user: user.clone(),
+        role: args.user.role.wire().into(),
+        ..request
+    })?;
+    WholeKey::of(session, handle).versions_where(|handle| {
+        let access = session.backend.key_info(KeyInfo { handle })?.access.unwrap_or_default();
+        Ok(access.shared_users.iter().any(|it| it.eq_ignore_ascii_case(user)) != share)
+    })
 }
 
 fn list(
@@ -196,7 +270,7 @@ impl Session {
     /// The file of a key's public half.
     fn public_pem(&mut self, handle: u64) -> Result<String> {
         let key = self.read_all(handle)?;
-        let spki = self.public_part(&key)?.spki().ok_or(Error::UnexpectedReply("GetAttributes"))?;
+        let spki = public_part(&key)?.spki().ok_or(Error::UnexpectedReply("GetAttributes"))?;
         Ok(pem::encode("PUBLIC KEY", &spki))
     }
 
@@ -206,7 +280,7 @@ impl Session {
         if key.class() != Some(CKO_PRIVATE_KEY) {
             bail!("Key {} is not a private key, which reference-pem requires", key.reference());
         }
-        let reference = self.public_part(&key)?.reference(handle).ok_or_else(|| {
+        let reference = public_part(&key)?.reference(handle).ok_or_else(|| {
             usage!("reference-pem supports only RSA, EC, Ed25519 and ML-DSA keys")
         })?;
         Ok(pem::encode("PRIVATE KEY", &reference))
@@ -265,40 +339,14 @@ impl Session {
         }
         Ok(())
     }
+}
 
-    /// The public half of a key of a pair. A private EC key of PKCS#11 does not carry its point:
-    /// the public key that was made with it (same curve, same check value) does.
-    fn public_part(&mut self, key: &KeyAttributes) -> Result<PublicKeyParts> {
-        if let Some(public) = key.public_part() {
-            return Ok(public);
-        }
-        let none = || {
-            usage!(
-                "Cannot read a public key for key {}: select the public key of a key pair",
-                key.reference()
-            )
-        };
-        let (Some(params), Some(check_value)) =
-            (key.value(CKA_EC_PARAMS), key.value(CKA_CHECK_VALUE))
-        else {
-            return Err(none());
-        };
-        let search = [(CKA_EC_PARAMS, params), (CKA_CHECK_VALUE, check_value)]
-            .map(|(cka, value)| attributes::attribute(cka, value.to_vec()));
-        let filter = KeyFilter { search: search.into(), ..KeyFilter::default() };
-        let mut handles = Vec::new();
-        self.collect_matches(&filter, Some(CKO_PUBLIC_KEY), &mut handles)?;
-        let mut found: Option<PublicKeyParts> = None;
-        for handle in handles {
-            let public = unless_deleted(self.read_all(handle))?.and_then(|key| key.public_part());
-            match (&found, public) {
-                (None, public) => found = public,
-                // A check value is only three bytes: two different keys that share it leave no
-                // way to tell which is meant.
-                (Some(first), Some(second)) if *first != second => return Err(none()),
-                _ => {}
-            }
-        }
-        found.ok_or_else(none)
-    }
+/// The public key of either half of a pair.
+fn public_part(key: &KeyAttributes) -> Result<PublicKeyParts> {
+    key.public_part().ok_or_else(|| {
+        usage!(
+            "Cannot read a public key for key {}: select the public key of a key pair",
+            key.reference()
+        )
+    })
 }

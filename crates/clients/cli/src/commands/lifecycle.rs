@@ -1,9 +1,9 @@
 //! Deleted keys and users, the deletion policy, and `key transfer`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 
-use cryptoki_sys::{CKO_PRIVATE_KEY, CKO_PUBLIC_KEY};
+use cryptoki_sys::{CKO_CERTIFICATE, CKO_PRIVATE_KEY, CKO_PUBLIC_KEY};
 use serde_json::{Value, json};
 use strongroom_client::{Call, read_deleted_keys};
 use strongroom_wire::message::{
@@ -12,6 +12,7 @@ use strongroom_wire::message::{
 };
 use strongroom_wire::vendor::CKA_STRONGROOM_VERSION;
 
+use super::whole_key::WholeKey;
 use super::{PasswordPrompt, Session, asked, users};
 use crate::error::{Error, Result, bail};
 use crate::filter::{FilterCriterion, KeyFilter};
@@ -35,18 +36,25 @@ pub(super) fn policy(session: &mut Session, command: &DeletionPolicyCommand) -> 
     )
 }
 
-/// Tells a person until when the deletion of this key can be undone. A script's output stays as CloudHSM's.
+/// Tells a person until when the deletion of this key can be undone, if at all. A script's output stays as CloudHSM's.
 pub(super) fn tell_period(session: &mut Session, handle: u64) {
     if !std::io::stdout().is_terminal() {
         return;
     }
     // An older HSM does not know the request, and keeps no key.
     let kept = session.list_deleted_keys(ListDeletedKeys { handle, ..ListDeletedKeys::default() });
-    if let Some(key) = kept.iter().flat_map(|reply| &reply.keys).next() {
-        let (until, reference) = (times::shown(key.until_ms), KeyAttributes::reference_of(handle));
-        eprintln!(
-            "Until {until} you can undo this with: key undelete --filter key-reference={reference}"
-        );
+    match kept.as_ref().map(|reply| reply.keys.first()) {
+        Ok(Some(key)) => {
+            let (until, reference) =
+                (times::shown(key.until_ms), KeyAttributes::reference_of(handle));
+            eprintln!(
+                "Until {until} you can undo this with: key undelete --filter key-reference={reference}"
+            );
+        }
+        Ok(None) => eprintln!(
+            "This deletion is final: the cluster has not kept the key. See `cluster deletion-policy show`"
+        ),
+        Err(_) => {}
     }
 }
 
@@ -63,16 +71,26 @@ pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs) -> Result<Val
         .search
         .iter()
         .any(|it| it.kind == CKA_STRONGROOM_VERSION && !it.value.is_empty());
-    let keys = find_one(session, &args.key.filter, !names_version)?;
+    let (mut keys, matched) = find_one(session, &args.key.filter, !names_version)?;
+    // A renewed certificate must not come back beside its successor, unless it alone is asked for.
+    keys.retain(|key| !key.is_superseded || matched == [key.id]);
     let ids = keys.iter().map(|key| key.id).collect();
+    if keys.is_empty() {
+        bail!(
+            "Later objects have the names of all that match: select one by its key-reference from `key list-deleted`"
+        );
+    }
     session.undelete_keys(UndeleteKeys { ids, allow_duplicates: args.allow_duplicates })?;
+    if let Some(half) = keys.iter().rfind(|key| key.class == CKO_PUBLIC_KEY) {
+        WholeKey::of(session, half.handle).warn_if_newest_lacks_half();
+    }
     Ok(
         json!({ "keys": Value::from_iter(keys.iter().map(shown)), "message": "Key undeleted successfully" }),
     )
 }
 
 pub(super) fn purge(session: &mut Session, args: &DeletedKeyArgs) -> Result<Value> {
-    let keys = find_one(session, &args.filter, false)?;
+    let (keys, _) = find_one(session, &args.filter, false)?;
     session.purge_keys(PurgeKeys { ids: keys.iter().map(|key| key.id).collect() })?;
     Ok(
         json!({ "keys": Value::from_iter(keys.iter().map(shown)), "message": "Key purged successfully" }),
@@ -81,11 +99,13 @@ pub(super) fn purge(session: &mut Session, args: &DeletedKeyArgs) -> Result<Valu
 
 pub(super) fn transfer(session: &mut Session, args: &TransferArgs) -> Result<Value> {
     let (handle, owner) = (session.find_one(&args.filter)?, args.username.to_lowercase());
+    let key = WholeKey::of(session, handle);
     let moved = session.transfer_key(TransferKey {
         handle,
         new_owner: owner.clone(),
         allow_duplicates: args.allow_duplicates,
     })?;
+    key.warn_of_ambiguous_parts("transferred");
     let references = Value::from_iter(moved.handles.into_iter().map(KeyAttributes::reference_of));
     let mut data = json!({ "key-references": references, "owner": owner, "message": "Key transferred successfully" });
     if moved.more {
@@ -106,27 +126,47 @@ fn find(session: &mut Session, criteria: &[FilterCriterion]) -> Result<Vec<Delet
         return Ok(Vec::new());
     }
     let template = Some(Template { attributes: search });
-    let request = ListDeletedKeys { template, handle: reference.unwrap_or(0), after: 0 };
+    let request = ListDeletedKeys {
+        template,
+        handle: reference.unwrap_or(0),
+        after: 0,
+        with_certificates: true,
+    };
     read_deleted_keys(request, |page| session.list_deleted_keys(page))
 }
 
-/// The deleted versions of the one key that the filter names, with their deleted public halves.
+/// The deleted parts of the one key that the filter names, and the ids of those that match it.
+///
+/// A private key brings its public halves and certificates. They don't bring it, since it may have been deleted on purpose, unless
+/// it is known only by its certificate's label.
 fn find_one(
     session: &mut Session,
     criteria: &[FilterCriterion],
     all_versions: bool,
-) -> Result<Vec<DeletedKeyInfo>> {
-    let (matched, all) = (find(session, criteria)?, find(session, &[])?);
-    let group = |key: &DeletedKeyInfo| if all_versions { key.first_version } else { key.id };
-    let groups = BTreeSet::from_iter(matched.iter().map(group));
-    let (keys, others): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|key| groups.contains(&group(key)));
-    let (private, other_private) = (pairs(&keys, CKO_PRIVATE_KEY), pairs(&others, CKO_PRIVATE_KEY));
-    let is_half =
-        |key: &DeletedKeyInfo| key.class == CKO_PUBLIC_KEY && private.contains(&pair(key));
-    match BTreeSet::from_iter(keys.iter().filter(|key| !is_half(key)).map(|key| key.first_version))
-        .len()
-    {
+) -> Result<(Vec<DeletedKeyInfo>, Vec<u64>)> {
+    let (matched, mut parts) = (find(session, criteria)?, find(session, &[])?);
+    // An HSM before version 0.6.0 does not know the halves of a pair. The filter must then match both.
+    let knows_keys = matched.iter().all(|it| it.key != 0);
+    let key_of = |part: &DeletedKeyInfo| if knows_keys { part.key } else { part.first_version };
+    let keys = BTreeSet::from_iter(matched.iter().map(key_of));
+    let classes = BTreeSet::from_iter(matched.iter().map(|it| it.class));
+    let check_values = |class| {
+        let halves = matched.iter().filter(|it| it.class == class);
+        BTreeSet::from_iter(halves.map(|it| (&it.owner, it.key_type, &it.check_value)))
+    };
+    let is_pair =
+        !knows_keys && !check_values(CKO_PUBLIC_KEY).is_disjoint(&check_values(CKO_PRIVATE_KEY));
+    if matched.iter().any(|it| it.is_linking) {
+        bail!(
+            "The cluster is still linking its older keys to their public keys and certificates: try again in a minute"
+        );
+    }
+    if !knows_keys && classes == [CKO_PRIVATE_KEY].into() {
+        eprintln!(
+            "warning: this leaves out the key's public key, because the HSM is older than version 0.6.0: see `key list-deleted`"
+        );
+    }
+    match keys.len() - usize::from(is_pair) {
         0 => bail!(
             "No deleted key matches: see `key list-deleted`, and `key list` in case it is back already. If its period \
              has ended, `strongroom backup find` looks for it in the backups"
@@ -136,37 +176,33 @@ fn find_one(
             "{count} deleted keys match: select one by its key-reference from `key list-deleted`"
         ),
     }
-    // A private key may have been deleted on purpose.
-    if private.is_empty() && !pairs(&keys, CKO_PUBLIC_KEY).is_disjoint(&other_private) {
-        eprintln!(
-            "warning: this selects only a public key, and its private key is deleted too: see `key list-deleted`"
-        );
-    }
-    // If a pair was imported twice, a public half may be the other one's.
-    let mut halves = BTreeMap::<_, Vec<_>>::new();
-    others
-        .into_iter()
-        .filter(is_half)
-        .for_each(|key| halves.entry(pair(&key)).or_default().push(key));
-    if halves.extract_if(.., |pair, found| found.len() > 1 || other_private.contains(pair)).count()
-        > 0
+    parts.retain(|part| keys.contains(&key_of(part)));
+    let by_name = KeyFilter::new(criteria)?.reference.is_none();
+    let is_named = |part: &&DeletedKeyInfo| {
+        let is_its_name = |it: &DeletedKeyInfo| {
+            by_name
+                && it.class == CKO_CERTIFICATE
+                && it.private_key == part.handle
+                && part.label.is_empty()
+        };
+        matched.iter().any(|it| it.id == part.id || is_its_name(it))
+    };
+    let group = |part: &DeletedKeyInfo| if all_versions { part.first_version } else { part.id };
+    let groups = BTreeSet::from_iter(parts.iter().filter(is_named).map(group));
+    let (mut selected, others): (Vec<_>, Vec<_>) =
+        parts.into_iter().partition(|it| groups.contains(&group(it)));
+    let private = BTreeSet::from_iter(
+        selected.iter().filter(|it| it.class == CKO_PRIVATE_KEY).map(|it| it.handle),
+    );
+    if private.is_empty()
+        && others.iter().any(|it| selected.iter().any(|part| part.private_key == it.handle))
     {
         eprintln!(
-            "warning: its public half is left out, because another key has the same: see `key list-deleted`"
+            "warning: this selects only a public key or a certificate, and its private key is deleted too: see `key list-deleted`"
         );
     }
-    Ok(keys.into_iter().chain(halves.into_values().flatten()).collect())
-}
-
-/// What the halves of a pair have in common: owner, key type and check value.
-type PairIdentity = (String, Option<u64>, Vec<u8>);
-
-fn pair(key: &DeletedKeyInfo) -> PairIdentity {
-    (key.owner.clone(), key.key_type, key.check_value.clone())
-}
-
-fn pairs(keys: &[DeletedKeyInfo], class: u64) -> BTreeSet<PairIdentity> {
-    keys.iter().filter(|key| key.class == class && !key.check_value.is_empty()).map(pair).collect()
+    selected.extend(others.into_iter().filter(|it| private.contains(&it.private_key)));
+    Ok((selected, matched.iter().map(|it| it.id).collect()))
 }
 
 fn shown(key: &DeletedKeyInfo) -> Value {
@@ -179,10 +215,14 @@ fn shown(key: &DeletedKeyInfo) -> Value {
         "owner": key.owner,
     });
     let id = (!key.cka_id.is_empty()).then(|| attributes::to_hex(&key.cka_id));
+    let is_certificate = key.class == CKO_CERTIFICATE;
     let more = [
         ("id", id.as_deref()),
-        ("class", name(attributes::CLASSES, Some(key.class))),
-        ("key-type", name(attributes::KEY_TYPES, key.key_type)),
+        (
+            "class",
+            name(attributes::CLASSES, Some(key.class)).or(is_certificate.then_some("certificate")),
+        ),
+        ("key-type", name(attributes::KEY_TYPES, key.key_type).filter(|_| !is_certificate)),
     ];
     for (attribute, value) in more.into_iter().filter(|(_, value)| value.is_some()) {
         shown["attributes"][attribute] = json!(value);

@@ -30,6 +30,7 @@ mod signing_key;
 mod tokens;
 mod users;
 mod wallets;
+mod whole_key;
 mod workloads;
 pub(crate) mod wrapping;
 

@@ -120,10 +120,12 @@ fn key_change(operation: &Operation, key: &dyn Fn(u64) -> String) -> Option<Stri
             )
         }
         Operation::DestroyObject(it) => format!("DELETES {}", key(it.handle)),
+        Operation::DeleteKey(it) => format!("DELETES all versions of {}", key(it.handle)),
         Operation::ShareKey(it) if it.share => {
             format!(
-                "lets {:?} use {}. Unless the key has named approvers, that user also gets a vote",
+                "lets {:?} use {}{}. Unless the key has named approvers, that user also gets a vote",
                 it.user,
+                if it.all_versions { "all versions of " } else { "" },
                 key(it.handle)
             )
         }

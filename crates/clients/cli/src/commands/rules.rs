@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use cryptoki_sys::{CKA_KEY_TYPE, CKK_ML_KEM};
 use serde_json::{Map, Value, json};
 use strongroom_client::{Call as _, NewKey};
 use strongroom_crypto::mechanism;
@@ -11,7 +12,8 @@ use strongroom_wire::message::{
 };
 
 use super::Session;
-use crate::error::{Result, usage};
+use super::whole_key::{WholeKey, report_left_out};
+use crate::error::{Result, unless_deleted, usage};
 use crate::filter::FilterCriterion;
 use crate::grammar::{PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
 use crate::times;
@@ -31,8 +33,16 @@ pub(super) fn set_policy(session: &mut Session, args: &PolicyArgs) -> Result<Val
         rate: args.max_rate.map(|(uses, seconds)| UseRate { uses, seconds }),
         ..SetKeyRules::default()
     };
-    set(session, &args.filter, change)?;
-    Ok(json!({ "message": "Key policy set successfully" }))
+    let is_of_version = change.uses_max.or(change.expires_ms).is_some() || change.rate.is_some();
+    let handle = set(session, &args.filter, change)?;
+    let (key, data) =
+        (WholeKey::of(session, handle), json!({ "message": "Key policy set successfully" }));
+    let consequence = match (key.binds_all_versions(), is_of_version) {
+        (true, false) => return Ok(data),
+        (true, true) => "--max-uses, --max-rate and --expires apply to one version",
+        (false, _) => "only a policy for the newest version binds all, from cluster level 5 on",
+    };
+    Ok(report_left_out(data, &key.other_versions(), consequence))
 }
 
 /// The list, or an empty one for `any`.
@@ -54,7 +64,11 @@ pub(super) fn untag(session: &mut Session, args: &UntagArgs) -> Result<Value> {
 
 pub(super) fn set_rotation(session: &mut Session, args: &RotationArgs) -> Result<Value> {
     let rotate_every_s = Some(args.every);
-    set(session, &args.filter, SetKeyRules { rotate_every_s, ..SetKeyRules::default() })?;
+    let handle =
+        set(session, &args.filter, SetKeyRules { rotate_every_s, ..SetKeyRules::default() })?;
+    if args.every != 0 {
+        warn_of_silent_mismatch(session, handle)?;
+    }
     Ok(json!({ "message": "Key rotation set successfully" }))
 }
 
@@ -62,19 +76,45 @@ pub(super) fn rotate(session: &mut Session, args: &RotateArgs) -> Result<Value> 
     let handle = session.find_one(&args.filter)?;
     let message = "Successfully rotated key";
     match session.rotate_key(RotateKey { handle })? {
-        NewKey::Single(handle) => Ok(json!({ "key": session.show(handle)?, "message": message })),
-        NewKey::Pair(pair) => Ok(json!({
-            "public_key": session.show(pair.public_handle)?,
-            "private_key": session.show(pair.private_handle)?,
-            "message": message
-        })),
+        NewKey::Single(new) => {
+            let data = json!({ "key": session.show(new)?, "message": message });
+            warn_after_rotation(session, handle, data)
+        }
+        NewKey::Pair(pair) => {
+            let data = json!({
+                "public_key": session.show(pair.public_handle)?,
+                "private_key": session.show(pair.private_handle)?,
+                "message": message
+            });
+            warn_after_rotation(session, handle, data)
+        }
     }
 }
 
-fn set(session: &mut Session, filter: &[FilterCriterion], change: SetKeyRules) -> Result<()> {
+fn warn_after_rotation(session: &mut Session, old: u64, mut data: Value) -> Result<Value> {
+    let key = WholeKey::of(session, old);
+    key.warn_of_outdated_parts(&mut data);
+    key.warn_of_ambiguous_parts("rotated");
+    unless_deleted(warn_of_silent_mismatch(session, old))?;
+    Ok(data)
+}
+
+/// ML-KEM rejects a wrong ciphertext implicitly, and FIPS 203 forbids telling when it has. So the HSM can't try other versions.
+fn warn_of_silent_mismatch(session: &mut Session, handle: u64) -> Result<()> {
+    if session.read(handle, vec![CKA_KEY_TYPE])?.key_type() == Some(CKK_ML_KEM) {
+        eprintln!(
+            "warning: ML-KEM gives a wrong secret, and no error, for another version's ciphertext. Store the version with each \
+             ciphertext, and decapsulate with that version"
+        );
+    }
+    Ok(())
+}
+
+/// Returns the key's handle.
+fn set(session: &mut Session, filter: &[FilterCriterion], change: SetKeyRules) -> Result<u64> {
     let handle = session.find_one(filter)?;
     session.set_key_rules(SetKeyRules { handle, ..change })?;
-    Ok(())
+    Ok(handle)
 }
 
 /// A mechanism by its name, or as `0x…`.

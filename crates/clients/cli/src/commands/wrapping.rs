@@ -17,6 +17,7 @@ use strongroom_wire::vendor::{
     CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD,
 };
 
+use super::whole_key::{WholeKey, report_left_out};
 use super::{Session, files};
 use crate::attributes::{self, KeyKind, class_and_type, template};
 use crate::error::{Error, Result};
@@ -63,7 +64,8 @@ pub(super) fn wrap(session: &mut Session, command: &WrapCommand) -> Result<Value
         }
         None => data["wrapped_key_data"] = json!(BASE64_STANDARD.encode(&wrapped.data)),
     }
-    Ok(data)
+    let consequence = "the wrapped key can't open its data. Wrap each version by its key-reference";
+    Ok(report_left_out(data, &WholeKey::of(session, payload).other_versions(), consequence))
 }
 
 pub(super) fn unwrap(session: &mut Session, command: &UnwrapCommand) -> Result<Value> {

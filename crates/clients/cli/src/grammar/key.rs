@@ -48,6 +48,9 @@ pub(crate) enum KeyCommand {
         /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 1.., required = true)]
         filter: Vec<FilterCriterion>,
+        /// Delete all of its versions, with their public keys and certificates.
+        #[arg(long)]
+        all_versions: bool,
         #[command(flatten)]
         request: super::RequestArgs,
     },
@@ -57,7 +60,7 @@ pub(crate) enum KeyCommand {
     Undelete(UndeleteArgs),
     /// Destroy one deleted key now. Only an admin may.
     Purge(DeletedKeyArgs),
-    /// Give one key another owner, with its versions, its public half and the wallet keys derived from it.
+    /// Give one key another owner, with its versions, public keys and certificates, and the wallet keys derived from it.
     Transfer(TransferArgs),
     /// Set an attribute of one key. Only an admin sets trusted.
     SetAttribute {
@@ -75,7 +78,13 @@ pub(crate) enum KeyCommand {
         approval: ApprovalArg,
     },
     /// Let another crypto user use one key.
-    Share(ShareArgs),
+    Share {
+        #[command(flatten)]
+        args: ShareArgs,
+        /// Share its older versions too, so that the user can open their data.
+        #[arg(long)]
+        all_versions: bool,
+    },
     /// Stop sharing a key with a crypto user.
     Unshare(ShareArgs),
     /// Name the approvers of one key that has a quorum.
@@ -134,7 +143,7 @@ impl KeyCommand {
     pub(super) fn approval(&self) -> Option<&ApprovalArg> {
         Some(match self {
             Self::SetAttribute { approval, .. } => approval,
-            Self::Share(args) | Self::Unshare(args) => &args.approval,
+            Self::Share { args, .. } | Self::Unshare(args) => &args.approval,
             Self::Derive(DeriveCommand::Bip32(args)) => &args.approval,
             Self::Undelete(UndeleteArgs { key, .. }) | Self::Purge(key) => &key.approval,
 

@@ -64,7 +64,11 @@ impl Pair {
             (CKA_EC_POINT, ec_point::encode(point)),
         ]);
         // As PKCS#11 has it, a private EC key does not carry its point.
-        pair.fake.0.borrow_mut().objects.get_mut(&PRIVATE).unwrap().remove(&CKA_EC_POINT);
+        let mut hsm = pair.fake.0.borrow_mut();
+        let private = hsm.objects.get_mut(&PRIVATE).unwrap();
+        private.remove(&CKA_EC_POINT);
+        private.insert(CKA_PUBLIC_KEY_INFO, spki);
+        drop(hsm);
         pair
     }
 
@@ -164,8 +168,7 @@ fn two_different_public_keys_with_one_check_value_are_not_mistaken_for_each_othe
             (CKA_CHECK_VALUE, vec![1, 2, 3]),
         ],
     );
-    assert!(pair.generate("pem", PRIVATE).is_err());
-    assert!(pair.generate("pem", PUBLIC).is_ok());
+    pair.check();
 }
 
 #[test]

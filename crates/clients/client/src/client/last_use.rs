@@ -63,9 +63,21 @@ impl<'a> LastUseReader<'a> {
     /// # Errors
     /// If no HSM answers, or it is older than version 0.5.0.
     pub fn read(&mut self, handles: &[u64]) -> Result<Vec<KeyActivity>, Error> {
+        self.read_all(handles, false)
+    }
+
+    /// The same, but a use of any part of a handle's key counts.
+    ///
+    /// # Errors
+    /// As [`LastUseReader::read`].
+    pub fn read_whole_keys(&mut self, handles: &[u64]) -> Result<Vec<KeyActivity>, Error> {
+        self.read_all(handles, true)
+    }
+
+    fn read_all(&mut self, handles: &[u64], whole_keys: bool) -> Result<Vec<KeyActivity>, Error> {
         let mut uses = Vec::with_capacity(handles.len());
         loop {
-            uses.extend(self.read_first(&handles[uses.len()..])?);
+            uses.extend(self.read_first(&handles[uses.len()..], whole_keys)?);
             if uses.len() == handles.len() {
                 break;
             }
@@ -97,8 +109,8 @@ impl<'a> LastUseReader<'a> {
     }
 
     /// The uses of as many of the first handles as all HSMs fit into one reply.
-    fn read_first(&mut self, handles: &[u64]) -> Result<Vec<LastUseInfo>, Error> {
-        let request = LastUses { handles: handles.to_vec() };
+    fn read_first(&mut self, handles: &[u64], whole_keys: bool) -> Result<Vec<LastUseInfo>, Error> {
+        let request = LastUses { handles: handles.to_vec(), whole_keys };
         let first = self.client.session(0).last_uses(request.clone())?;
         self.is_tracked = first.is_tracked;
         let mut uses = vec![LastUseInfo::default(); handles.len()];
@@ -150,12 +162,5 @@ impl<'a> LastUseReader<'a> {
 /// Keeps the later use of each key that both have.
 fn merge(known: &mut Vec<LastUseInfo>, others: Vec<LastUseInfo>) {
     known.truncate(others.len());
-    for (known, other) in known.iter_mut().zip(others) {
-        let is_exported = known.is_exported || other.is_exported;
-        let tracked_since_ms = known.tracked_since_ms.max(other.tracked_since_ms);
-        if other.time_ms > known.time_ms {
-            *known = other;
-        }
-        (known.is_exported, known.tracked_since_ms) = (is_exported, tracked_since_ms);
-    }
+    known.iter_mut().zip(others).for_each(|(known, other)| known.merge(other));
 }

@@ -124,6 +124,8 @@ operations! {
         find_objects(FindObjects) -> FoundReply;
         key_info(KeyInfo) -> KeyInfoReply;
         share_key(ShareKey) -> ();
+        key_parts(KeyParts) -> KeyPartsReply;
+        delete_key(DeleteKey) -> ();
         set_key_rules(SetKeyRules) -> ();
         rotate_key(RotateKey) -> NewKey;
         extract_masked(ExtractMasked) -> MaskedReply;

@@ -402,6 +402,7 @@ pub(crate) fn needs_objects(operation: &Operation) -> bool {
         Operation::GetAttributes(m) => is_session_object(m.handle),
         Operation::SetAttributes(m) => is_session_object(m.handle),
         Operation::KeyInfo(m) => is_session_object(m.handle),
+        Operation::KeyParts(m) => is_session_object(m.handle),
         Operation::AttestKey(m) => is_session_object(m.handle),
         Operation::CopyObject(m) => is_session_object(m.handle),
         Operation::Sign(m) => is_session_object(m.handle),

@@ -184,6 +184,16 @@ fn depends(operation: &Operation) -> ReadDependency {
 fn changes(operation: &Operation) -> ChangeEffect {
     match operation {
         Operation::DestroyObject(m) => ChangeEffect::Object(m.handle),
+        // A boolean may restrict the key's other versions too.
+        Operation::SetAttributes(m)
+            if m.handle & strongroom_wire::SESSION_HANDLE_BIT == 0
+                && m.template
+                    .iter()
+                    .flat_map(|it| &it.attributes)
+                    .any(|it| it.value.len() == 1) =>
+        {
+            ChangeEffect::Floor
+        }
         Operation::SetAttributes(m) => ChangeEffect::Object(m.handle),
         // A policy also binds the wallet keys that were derived from its key.
         Operation::SetKeyRules(_) => ChangeEffect::Floor,

@@ -6,7 +6,7 @@ use std::ffi::{c_char, c_int, c_void};
 use zeroize::Zeroizing;
 
 use super::core::CoreFunctions;
-use super::param::{Param, ParamValue, with_values};
+use super::param::{InputParams, Param, ParamValue, with_values};
 use super::types::SetParams;
 use super::{
     Callback, DispatchEntry, DispatchSlot, guarded, keymgmt, provider, report_errors, text,
@@ -48,6 +48,8 @@ struct StoreLoader {
     core: CoreFunctions,
     uri: Uri,
     state: SearchState,
+    /// The program has not asked for one type of object.
+    all_types: bool,
     /// The remaining objects.
     objects: VecDeque<Object>,
 }
@@ -68,7 +70,9 @@ unsafe extern "C" fn open(context: *mut c_void, uri: *const c_char) -> *mut c_vo
         // SAFETY: OpenSSL's string.
         let uri = Uri::parse(unsafe { text(uri) }.ok_or("the key URI is not valid UTF-8")?)?;
         let (state, objects) = (SearchState::NotStarted, VecDeque::new());
-        loader = Box::into_raw(Box::new(StoreLoader { core, uri, state, objects })).cast();
+        loader =
+            Box::into_raw(Box::new(StoreLoader { core, uri, state, all_types: true, objects }))
+                .cast();
         Ok(())
     });
     loader
@@ -80,7 +84,13 @@ unsafe extern "C" fn settable_params(_context: *mut c_void) -> *const Param {
     PARAMS.as_ptr()
 }
 
-unsafe extern "C" fn set_params(_loader: *mut c_void, _params: *const Param) -> c_int {
+unsafe extern "C" fn set_params(loader: *mut c_void, params: *const Param) -> c_int {
+    // SAFETY: a loader of ours, used by this call alone, and OpenSSL's array.
+    let (loader, params) =
+        unsafe { (loader.cast::<StoreLoader>().as_mut(), InputParams::new(params)) };
+    if let (Some(loader), Some(expected)) = (loader, params.int(c"expect")) {
+        loader.all_types = expected == 0;
+    }
     1
 }
 
@@ -99,12 +109,12 @@ unsafe extern "C" fn load(
         return 0;
     }
     report_errors(loader.core, || {
-        let StoreLoader { core, uri, state, objects } = loader;
+        let StoreLoader { core, uri, state, all_types, objects } = loader;
         if *state == SearchState::NotStarted {
             *state = SearchState::Failed;
             // SAFETY: OpenSSL's own function, with the argument that it supplied.
             log_in(uri, || unsafe { typed(ask?, ask_argument) })?;
-            objects.extend(objects::named(uri, core.version)?);
+            objects.extend(objects::named(uri, core.version, *all_types)?);
             *state = SearchState::Finished;
         }
         let taken = match objects.pop_front() {

@@ -39,7 +39,7 @@ pub struct ListKeys {
     /// The deleted keys that are still kept, instead of the live ones.
     #[prost(bool, tag = "3")]
     pub deleted: bool,
-    /// A part of the label or of a KMS alias, in any case.
+    /// A part of the label or of one of its key's names, in any case.
     #[prost(string, tag = "4")]
     pub text: String,
     /// The owner, or a user who shares the key.
@@ -54,12 +54,21 @@ pub struct ListKeys {
     /// Only keys that expire within this time, or have expired; 0 for all.
     #[prost(uint64, tag = "8")]
     pub expiring_ms: u64,
-    /// Leaves out keys that were made within this time, or have a committed use in it. [`LastUses`] has later uses.
+    /// Leaves out whole keys that were made within this time, or have a committed use in it. [`LastUses`] has later uses.
     #[prost(uint64, tag = "9")]
     pub unused_ms: u64,
     /// Only this key; 0 for all.
     #[prost(uint64, tag = "10")]
     pub handle: u64,
+    /// Only the live parts of the key that this object belongs to; 0 for all.
+    #[prost(uint64, tag = "11")]
+    pub parts_of: u64,
+    /// One row for each live key, that of its newest version, if any of its parts matches.
+    #[prost(bool, tag = "12")]
+    pub whole_keys: bool,
+    /// Leaves out the keys that gateways keep for themselves.
+    #[prost(bool, tag = "13")]
+    pub without_gateway_keys: bool,
 }
 
 /// Answer to [`ListKeys`].
@@ -106,6 +115,18 @@ pub struct ListedKey {
     /// Its length, or that of its modulus or field.
     #[prost(uint32, tag = "10")]
     pub size_bits: u32,
+    /// When the oldest remaining version of its key was made.
+    #[prost(uint64, tag = "11")]
+    pub key_created_ms: u64,
+    /// Its key may have other parts.
+    #[prost(bool, tag = "12")]
+    pub has_other_parts: bool,
+    /// A public key that several private keys match, and that therefore belongs to none.
+    #[prost(bool, tag = "13")]
+    pub is_ambiguous: bool,
+    /// It stands for its whole key, as with [`ListKeys::whole_keys`].
+    #[prost(bool, tag = "14")]
+    pub is_main_part: bool,
 }
 
 /// Asks one HSM when keys were last used. Only it knows its own uses of the last hour, so ask every member. A crypto
@@ -115,6 +136,9 @@ pub struct LastUses {
     /// The HSM may answer only for the first ones.
     #[prost(uint64, repeated, tag = "1")]
     pub handles: Vec<u64>,
+    /// A use of any part of a handle's key counts. An HSM before version 0.6.0 ignores this.
+    #[prost(bool, tag = "2")]
+    pub whole_keys: bool,
 }
 
 /// Answer to [`LastUses`].
@@ -161,6 +185,18 @@ pub struct LastUseInfo {
     /// Uses of this key before this time are unknown.
     #[prost(uint64, tag = "6")]
     pub tracked_since_ms: u64,
+}
+
+impl LastUseInfo {
+    /// Keeps the later use, and all else that either knows.
+    pub fn merge(&mut self, other: Self) {
+        let is_exported = self.is_exported || other.is_exported;
+        let tracked_since_ms = self.tracked_since_ms.max(other.tracked_since_ms);
+        if other.time_ms > self.time_ms {
+            *self = other;
+        }
+        (self.is_exported, self.tracked_since_ms) = (is_exported, tracked_since_ms);
+    }
 }
 
 /// A period in which any key may have had a use that is not known.

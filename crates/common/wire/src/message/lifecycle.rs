@@ -24,6 +24,9 @@ pub struct ListDeletedKeys {
     /// Only those with a higher [`DeletedKeyInfo::id`].
     #[prost(uint64, tag = "3")]
     pub after: u64,
+    /// Also keys' certificates, which a client before version 0.6.0 would take for keys of their own.
+    #[prost(bool, tag = "4")]
+    pub with_certificates: bool,
 }
 
 /// Answer to [`ListDeletedKeys`].
@@ -79,6 +82,18 @@ pub struct DeletedKeyInfo {
     /// The record, for its owner.
     #[prost(message, optional, tag = "13")]
     pub record: Option<UserRecord>,
+    /// The key that it is a part of. An HSM before version 0.6.0 leaves this and the rest out.
+    #[prost(uint64, tag = "14")]
+    pub key: u64,
+    /// For a public half or a certificate: the live or deleted private key that it is for.
+    #[prost(uint64, tag = "15")]
+    pub private_key: u64,
+    /// A later public half or certificate has the same label and id.
+    #[prost(bool, tag = "16")]
+    pub is_superseded: bool,
+    /// Its key may have parts that the cluster has not linked yet.
+    #[prost(bool, tag = "17")]
+    pub is_linking: bool,
 }
 
 /// Brings deleted keys back, all or none. It needs their owner, or an admin and the `user` quorum.
@@ -163,7 +178,7 @@ pub struct UndeleteUser {
     pub password: Vec<u8>,
 }
 
-/// Gives a key another owner, with its versions, its public half and its wallet's descendants. It needs the owner, or an
+/// Gives a key another owner, with its versions, public halves and certificates, and its wallet's descendants. It needs the owner, or an
 /// admin and the `user` quorum; and each key's `key-management` quorum. The answer is [`super::FoundReply`].
 #[derive(Clone, PartialEq, Message)]
 pub struct TransferKey {

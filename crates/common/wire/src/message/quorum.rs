@@ -80,6 +80,9 @@ pub struct ShareKey {
     /// True to share, false to unshare.
     #[prost(bool, tag = "4")]
     pub share: bool,
+    /// Shares all versions, if `handle` is the newest. It needs cluster level 5, from which on unsharing the newest always binds all.
+    #[prost(bool, tag = "5")]
+    pub all_versions: bool,
 }
 
 /// Asks for a key's owner and the users it is shared with.

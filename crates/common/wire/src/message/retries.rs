@@ -64,6 +64,7 @@ impl Operation {
             | Self::CancelRequest(_)
             | Self::EnforceRequests(_)
             | Self::SetApprovers(_)
+            | Self::DeleteKey(_)
             | Self::SetTokenTimeouts(_) => true,
             Self::Ping(_)
             | Self::Hello(_)
@@ -115,6 +116,7 @@ impl Operation {
             | Self::ListRequests(_)
             | Self::ListKeys(_)
             | Self::LastUses(_)
+            | Self::KeyParts(_)
             | Self::SecurityDomain(_) => false,
         }
     }

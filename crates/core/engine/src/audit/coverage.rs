@@ -1,5 +1,7 @@
 //! Answers when keys were last used, and for which times that is not known.
 
+use std::collections::BTreeMap;
+
 use prost::Message as _;
 use strongroom_audit::uses::KeyOperation;
 use strongroom_vault::last_use::{CoverageGap, GapCause};
@@ -55,9 +57,17 @@ impl Connection {
                         .insert(member.hsm_id.clone(), position.map_or(0, |it| it.time_ms));
                 }
             }
-            let mut bytes = 0;
+            let (mut bytes, mut of_keys) = (0, BTreeMap::new());
             for &handle in request.handles.iter().take(FIND_HANDLES_MAX) {
-                let info = last_use_info(state, scan, Handle(handle), user);
+                let info = if request.whole_keys {
+                    let key = state.key_of(Handle(handle));
+                    of_keys
+                        .entry(key)
+                        .or_insert_with(|| key_last_use(state, scan, key, user))
+                        .clone()
+                } else {
+                    last_use_info(state, scan, Handle(handle), user)
+                };
                 bytes += info.encoded_len();
                 reply.uses.push(info);
                 if bytes >= FOUND_BYTES_ENOUGH {
@@ -75,6 +85,17 @@ fn why_untracked(state: &State) -> &'static str {
     } else {
         "this HSM has no audit log, or is no member of its cluster"
     }
+}
+
+/// The last use of any part of a key.
+fn key_last_use(state: &State, scan: &LogScan, key: Handle, asker: Option<UserId>) -> LastUseInfo {
+    let uses =
+        state.key_parts(key).into_iter().map(|it| last_use_info(state, scan, it.handle, asker));
+    let merged = uses.reduce(|mut known, other| {
+        known.merge(other);
+        known
+    });
+    merged.unwrap_or_else(|| last_use_info(state, scan, key, asker))
 }
 
 /// With `asker`, that user must own or share the key. Of other keys nothing is known.

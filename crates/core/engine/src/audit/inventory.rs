@@ -229,7 +229,9 @@ pub(super) fn key_entry(
         !row.cli_name.is_empty()
             && matches!(row.storage, AttributeStorage::Flag(flag) if meta.flags.contains(flag))
     });
-    let (access, version) = (access.cloned().unwrap_or_default(), rules.and_then(|it| it.version));
+    let access = access.cloned().unwrap_or_default();
+    let (key, (version, replaced)) = (state.key_of(*handle), state.version_of(object));
+    let key_name = state.key_names(key).next().filter(|name| *name != label).unwrap_or_default();
     Some(KeyEntry {
         handle: handle.0,
         label: String::from_utf8_lossy(label).into_owned(),
@@ -242,8 +244,10 @@ pub(super) fn key_entry(
         approvers: access.approvers.keys().filter_map(name).collect(),
         use_quorum: state.quorum_value(Service::KeyUsage, object),
         manage_quorum: state.quorum_value(Service::KeyManagement, object),
-        version: version.map_or(1, |version| version.number),
-        replaced: version.is_some_and(|version| version.replaced),
+        version,
+        replaced,
+        key: if key == *handle { 0 } else { key.0 },
+        key_name: String::from_utf8_lossy(key_name).into_owned(),
         rotate_at_ms: rules.map_or(0, |rules| rules.rotate_at_ms),
         expires_ms: expiry_ms(rules),
     })
@@ -251,6 +255,8 @@ pub(super) fn key_entry(
 
 /// When a key stops protecting new data; 0 for never.
 pub(super) fn expiry_ms(rules: Option<&Rules>) -> u64 {
-    let ends = rules.iter().flat_map(|rules| [rules.policy.expires_ms, rules.policy.not_after_ms]);
+    let ends = rules.iter().flat_map(|rules| {
+        [rules.policy.expires_ms, rules.policy.not_after_ms, rules.key_policy.not_after_ms]
+    });
     ends.filter(|&end| end > 0).min().unwrap_or_default()
 }

@@ -1,10 +1,13 @@
 //! Lists all users' keys for an admin or an auditor, a page at a time.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
 use prost::Message as _;
 use strongroom_audit::inventory::KeyEntry;
 use strongroom_vault::clock::ClusterTime;
 use strongroom_vault::rules::Rules;
-use strongroom_vault::user_records::UserRecord;
+use strongroom_vault::user_records::{HolderKind, UserRecord};
 use strongroom_vault::{Action, Handle, KeyPermissions, Object, Principal, State, UserId};
 use strongroom_wire::limits::{FIND_HANDLES_MAX, FOUND_BYTES_ENOUGH};
 use strongroom_wire::message::{KeysReply, ListKeys, ListedKey, Outcome};
@@ -20,6 +23,8 @@ const STEP_KEYS: usize = 512;
 const STEPS_MAX: usize = 256;
 /// The aliases that are shown of one KMS key. A search looks at all.
 const ALIASES_MAX: usize = 8;
+/// The times of a key with no more parts are computed for each part.
+const UNCACHED_PARTS_MAX: usize = 4;
 
 /// A live or a deleted key, with all that the state has about it.
 struct StoredKey<'a> {
@@ -39,15 +44,31 @@ impl StoredKey<'_> {
         held.chain([expiry_ms(self.rules)]).filter(|end| *end > 0).min().unwrap_or_default()
     }
 
-    /// A KMS key's aliases are children of its record. An emulator puts its region before their names.
-    fn aliases<'s>(&self, state: &'s State) -> Vec<&'s str> {
-        let Some(record) = self.holder else { return Vec::new() };
-        let Some((region, _)) = record.name.split_once("key/") else { return Vec::new() };
-        let children = state.user_records(record.owner, &record.name, "");
-        let names = children.filter_map(|child| child.name.strip_prefix(region));
-        // No other child's name sorts before them.
-        names.take_while(|name| name.starts_with("alias/")).collect()
+    /// Whether it is all of its key, as most are. That is quicker to see than to look the key up.
+    fn is_alone(&self) -> bool {
+        self.object.link.is_none()
+            && self.holder.is_none()
+            && self.rules.is_none_or(|it| it.version.is_none())
     }
+
+    fn live<'s>(state: &'s State, object: &'s Object) -> StoredKey<'s> {
+        let handle = object.handle;
+        StoredKey {
+            object,
+            access: state.access(handle),
+            rules: state.rules(handle),
+            holder: state.holder_of(handle),
+        }
+    }
+}
+
+/// The times of a whole key.
+#[derive(Clone, Copy)]
+struct KeyTimes {
+    /// Of its oldest remaining version.
+    created_ms: u64,
+    /// The latest of that, of its committed uses, and of the deletions of parts whose uses are lost.
+    active_ms: u64,
 }
 
 /// A request's filters, resolved.
@@ -56,28 +77,75 @@ struct KeyFilter<'a> {
     text: String,
     user: Option<UserId>,
     now_ms: u64,
+    /// Of the keys with many parts, each of which would otherwise look at all others.
+    times: RefCell<BTreeMap<Handle, KeyTimes>>,
 }
 
 impl KeyFilter<'_> {
     fn matches(&self, state: &State, key: &StoredKey<'_>) -> bool {
-        let ListKeys { tag, quantum_unsafe, expiring_ms, unused_ms, handle, .. } = self.request;
-        let Object { owner, meta, created_ms, .. } = key.object;
-        let has_text = |name: &str| name.to_lowercase().contains(&self.text);
-        let has_label =
-            || state.shows_names_of(key.object) && has_text(&String::from_utf8_lossy(&meta.label));
+        let ListKeys { unused_ms, whole_keys, without_gateway_keys, deleted, .. } = *self.request;
+        let is_gateways = key.holder.is_some_and(|it| it.holder_kind() == HolderKind::Gateway);
+        let is_match = if whole_keys && !deleted && !key.is_alone() {
+            is_main_part(state, key)
+                && live_parts(state, key.object.handle)
+                    .any(|it| self.matches_part(state, &StoredKey::live(state, it)))
+        } else {
+            self.matches_part(state, key)
+        };
+        is_match
+            && !(without_gateway_keys && is_gateways)
+            && (unused_ms == 0
+                || self.times(state, key).active_ms <= self.now_ms.saturating_sub(unused_ms))
+    }
+
+    fn matches_part(&self, state: &State, key: &StoredKey<'_>) -> bool {
+        let ListKeys { tag, quantum_unsafe, expiring_ms, handle, .. } = self.request;
+        let Object { owner, meta, .. } = key.object;
+        let has_text =
+            |name: &[u8]| String::from_utf8_lossy(name).to_lowercase().contains(&self.text);
+        let has_name = || {
+            (state.shows_names_of(key.object) && has_text(&meta.label))
+                || (!key.is_alone()
+                    && state.key_names(state.key_of(key.object.handle)).any(has_text))
+        };
         let is_user =
             |user| *owner == user || key.access.is_some_and(|it| it.shared.contains(&user));
-        let active_ms =
-            || state.last_use(key.object.handle).map_or(0, |it| it.time_ms).max(*created_ms);
         (*handle == 0 || *handle == key.object.handle.0)
             && self.user.is_none_or(is_user)
             && (tag.is_empty() || key.rules.is_some_and(|rules| rules.has_tag(tag.as_bytes())))
             && !(*quantum_unsafe && strength::is_quantum_safe(meta))
             && (*expiring_ms == 0
                 || (1..=self.now_ms.saturating_add(*expiring_ms)).contains(&key.expires_ms()))
-            && (*unused_ms == 0 || active_ms() <= self.now_ms.saturating_sub(*unused_ms))
-            && (self.text.is_empty() || has_label() || key.aliases(state).into_iter().any(has_text))
+            && (self.text.is_empty() || has_name())
     }
+
+    fn times(&self, state: &State, key: &StoredKey<'_>) -> KeyTimes {
+        let id = if key.is_alone() { key.object.handle } else { state.key_of(key.object.handle) };
+        if let Some(known) = self.times.borrow().get(&id) {
+            return *known;
+        }
+        let parts = if key.is_alone() { vec![key.object] } else { state.key_parts(id) };
+        let versions = parts.iter().filter(|it| it.linked_key().is_none());
+        let created_ms = versions.map(|it| it.created_ms).min().unwrap_or(key.object.created_ms);
+        let uses = parts.iter().filter_map(|it| state.last_use(it.handle));
+        let active_ms =
+            uses.map(|it| it.time_ms.max(it.part_deleted_ms)).fold(created_ms, u64::max);
+        let times = KeyTimes { created_ms, active_ms };
+        if parts.len() > UNCACHED_PARTS_MAX {
+            self.times.borrow_mut().insert(id, times);
+        }
+        times
+    }
+}
+
+/// The live parts of the key that an object belongs to.
+fn live_parts(state: &State, handle: Handle) -> impl Iterator<Item = &Object> {
+    state.key_parts(state.key_of(handle)).into_iter().filter(|it| state.object(it.handle).is_some())
+}
+
+fn is_main_part(state: &State, key: &StoredKey<'_>) -> bool {
+    let handle = key.object.handle;
+    key.is_alone() || state.main_part(state.key_of(handle)).is_some_and(|it| it.handle == handle)
 }
 
 /// A matching key. Its algorithm is found later, because that may read the disk.
@@ -101,13 +169,19 @@ impl Connection {
             },
         };
         let now_ms = (self.engine.clock)();
-        let filter = KeyFilter { request, text: request.text.to_lowercase(), user, now_ms };
+        let filter = KeyFilter {
+            request,
+            text: request.text.to_lowercase(),
+            user,
+            now_ms,
+            times: RefCell::default(),
+        };
         let max = Some(request.max as usize)
             .filter(|max| *max > 0)
             .unwrap_or(usize::MAX)
             .min(FIND_HANDLES_MAX);
         let (mut reply, mut bytes) = (KeysReply { keys: Vec::new(), next: request.after }, 0);
-        let is_one_live_key = request.handle > 0 && !request.deleted;
+        let is_one_live_key = request.handle > 0 && !request.deleted && !request.whole_keys;
         if is_one_live_key {
             reply.next = request.handle - 1;
         }
@@ -167,16 +241,16 @@ fn step(
             }
         }
     } else {
-        for object in state.objects_after(after).take(STEP_KEYS) {
+        let objects: Vec<_> = match filter.request.parts_of {
+            0 => state.objects_after(after).take(STEP_KEYS).collect(),
+            part => live_parts(state, Handle(part))
+                .filter(|it| it.handle > after)
+                .take(STEP_KEYS)
+                .collect(),
+        };
+        for object in objects {
             (looks, last) = (looks + 1, object.handle);
-            let (access, rules, holder) =
-                (state.access(last), state.rules(last), state.holder_of(last));
-            found.extend(describe(
-                state,
-                filter,
-                &StoredKey { object, access, rules, holder },
-                last,
-            ));
+            found.extend(describe(state, filter, &StoredKey::live(state, object), last));
         }
     }
     (found, (looks == STEP_KEYS).then_some(last))
@@ -200,11 +274,21 @@ fn describe(
     {
         entry.rotate_at_ms = content.rotate_at_ms;
     }
+    let of_kms = key.holder.filter(|it| it.holder_kind() == HolderKind::KmsKey);
+    let aliases = of_kms.into_iter().flat_map(|record| state.record_names(record));
     let listed = ListedKey {
         created_ms: key.object.created_ms,
         size_bits: key.object.meta.size_bits,
         tags: key.rules.map(|rules| rules.tags.clone()).unwrap_or_default(),
-        aliases: key.aliases(state).into_iter().take(ALIASES_MAX).map(str::to_owned).collect(),
+        aliases: aliases.take(ALIASES_MAX).map(str::to_owned).collect(),
+        key_created_ms: if key.is_alone() {
+            key.object.created_ms
+        } else {
+            filter.times(state, key).created_ms
+        },
+        has_other_parts: !key.is_alone(),
+        is_ambiguous: key.object.is_ambiguous(),
+        is_main_part: is_main_part(state, key),
         is_disabled: key.holder.is_some_and(|record| record.content.disabled),
         ..ListedKey::default()
     };

@@ -94,7 +94,15 @@ impl LogScan {
                 let (time_ms, user, function) = (one.last_ms, one.user, one.function as u32);
                 self.note(
                     one.handle,
-                    LastUse { time_ms, user, function, caller, is_exported, tracked_since_ms: 0 },
+                    LastUse {
+                        time_ms,
+                        user,
+                        function,
+                        caller,
+                        is_exported,
+                        tracked_since_ms: 0,
+                        part_deleted_ms: 0,
+                    },
                 );
             }
         }

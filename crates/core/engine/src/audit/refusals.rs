@@ -71,6 +71,7 @@ impl ChangeAttempt {
             }
             Operation::CopyObject(m) => ("create-objects", Some(m.handle), ""),
             Operation::DestroyObject(m) => ("destroy-object", Some(m.handle), ""),
+            Operation::DeleteKey(m) => ("destroy-object", Some(m.handle), ""),
             Operation::SetAttributes(m) => ("set-meta", Some(m.handle), ""),
             Operation::ShareKey(m) if m.share => ("share-object", Some(m.handle), &m.user),
             Operation::ShareKey(m) => ("unshare-object", Some(m.handle), &m.user),

@@ -3,8 +3,10 @@
 
 use cryptoki_sys::*;
 use strongroom_vault::level::HAS_QUORUM_REQUESTS;
+use strongroom_vault::level::LINKS_KEY_PARTS;
 use strongroom_vault::quorum::{self, Approval, Service, SignerChange, SignerKey};
 use strongroom_vault::requests::{QuorumScope, is_curve_key};
+use strongroom_vault::whole_key::KeyCommand;
 use strongroom_vault::{Action, Command, Handle, KeyPermissions, Role, State, User, UserId};
 use strongroom_wire::limits;
 use strongroom_wire::message::{
@@ -78,6 +80,7 @@ impl Connection {
             Command::SetMeta { handle, .. }
             | Command::ShareObject { handle, .. }
             | Command::SetRules { handle, .. } => *handle,
+            Command::WholeKey(command) => command.handle().unwrap_or_default(),
             Command::RotateKeys { keys } => keys.first().map_or(Handle(0), |(handle, _)| *handle),
             _ => Handle(0),
         };
@@ -132,6 +135,10 @@ impl Connection {
         let role = self.requested_role(request.role)?;
         let handle = self.token_key(request.handle)?;
         let name = checked_name(&request.user)?;
+        if request.share && request.all_versions {
+            self.require_level(LINKS_KEY_PARTS)?;
+            return self.change(KeyCommand::Share { handle, name, role }.into()).map(drop);
+        }
         self.change(Command::ShareObject { handle, name, role, share: request.share })?;
         Ok(())
     }

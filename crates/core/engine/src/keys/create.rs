@@ -23,7 +23,7 @@ use crate::error::{Error, bail};
 use crate::keys::compatibility::{
     is_unusable_material, key_range, placeholder_key, secret_bytes_max,
 };
-use crate::keys::{extended, finite_field, material, template};
+use crate::keys::{extended, finite_field, links, material, template};
 use crate::masking::content::{ENCAPSULATED, ObjectContent};
 use crate::mechanisms::{operations, parameters};
 use crate::sessions::objects::SessionObject;
@@ -368,7 +368,8 @@ impl Connection {
             if meta.flags.contains(AttributeFlags::TOKEN) {
                 let id = object_id()?;
                 let blob = self.engine.masking.mask(&domain, id, &content)?;
-                token.push(NewObject { id, owner, meta, blob });
+                let public_key = links::public_key_hash(&meta, &content);
+                token.push(NewObject { id, owner, meta, public_key, blob });
                 contents.push((id, content));
             } else {
                 let object = Object {
@@ -377,6 +378,7 @@ impl Connection {
                     owner,
                     version: 0,
                     created_ms: 0,
+                    link: None,
                     meta,
                 };
                 session.push(SessionObject {

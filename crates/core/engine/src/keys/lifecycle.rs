@@ -1,11 +1,13 @@
 //! Requests about deleted keys and users, and transfers. [`strongroom_vault::deletion`] has the model.
 
-use cryptoki_sys::{CKO_DATA, CKO_PRIVATE_KEY};
+use std::collections::BTreeMap;
+
+use cryptoki_sys::{CKO_CERTIFICATE, CKO_DATA, CKO_PUBLIC_KEY};
 use strongroom_vault::clock::ClusterTime;
 use strongroom_vault::deletion::{DeletedKey, DeletedUser};
-use strongroom_vault::level::KEEPS_DELETED_KEYS;
+use strongroom_vault::level::{KEEPS_DELETED_KEYS, LINKS_KEY_PARTS};
 use strongroom_vault::lifecycle::{LifecycleCommand, NewOwner};
-use strongroom_vault::{Action, Handle, Principal, State, quorum};
+use strongroom_vault::{Action, Handle, Object, Principal, State, quorum};
 use strongroom_wire::limits::{FIND_HANDLES_MAX, FOUND_BYTES_ENOUGH};
 use strongroom_wire::message::{
     DeletedKeyInfo, DeletedKeysReply, DeletedUserInfo, DeletedUsersReply, FoundReply,
@@ -35,12 +37,19 @@ impl Connection {
     pub(crate) fn list_deleted_keys(&mut self, request: ListDeletedKeys) -> Result<Outcome, Error> {
         let template = template::attributes(request.template)?;
         self.read_barrier()?;
+        self.view(|_, who| who.user().ok_or_else(Error::not_logged_in))?;
         let engine = self.engine.clone();
-        self.view(|state, who| {
-            who.user().ok_or_else(Error::not_logged_in)?;
+        if let Err(error) = engine.link_objects() {
+            tracing::debug!("the deleted keys may lack their links: {error}");
+        }
+        let mut reply = self.view(|state, who| {
             let (mut reply, mut bytes, now) = (DeletedKeysReply::default(), 0, engine.now(state));
             for key in state.deleted_keys(who, Handle(request.after)) {
                 if request.handle != 0 && key.set.handles().all(|it| it.0 != request.handle) {
+                    continue;
+                }
+                let first = key.set.objects.first().map(|it| &it.object);
+                if !request.with_certificates && first.is_some_and(|it| it.meta.class == CKO_CERTIFICATE) {
                     continue;
                 }
                 match key.matches(&template) {
@@ -57,8 +66,34 @@ impl Connection {
                     None => bail!("cannot select a deleted key by a part of its value: use its label, id or check value"),
                 }
             }
-            Ok(Outcome::DeletedKeys(reply))
-        })
+            let mut superseded = BTreeMap::new();
+            for info in reply.keys.iter_mut().filter(|it| it.key != it.first_version) {
+                let parts = superseded.entry(info.key).or_insert_with(|| state.superseded_parts(Handle(info.key)));
+                info.is_superseded = parts.contains(&Handle(info.handle));
+            }
+            Ok(reply)
+        })?;
+        self.add_inferred_keys(&mut reply.keys)?;
+        Ok(Outcome::DeletedKeys(reply))
+    }
+
+    /// Below level 5, the state does not know the keys of public halves.
+    fn add_inferred_keys(&mut self, deleted: &mut [DeletedKeyInfo]) -> Result<(), Error> {
+        let halves = self.read_state(|state| {
+            let halves = deleted
+                .iter()
+                .filter(|it| it.class == CKO_PUBLIC_KEY && state.level() < LINKS_KEY_PARTS);
+            Vec::from_iter(halves.filter_map(|it| state.stored_object(Handle(it.handle))).cloned())
+        });
+        let pairs = self.engine.infer_pairs(&halves)?;
+        self.read_state(|state| {
+            for info in deleted {
+                if let Some(private) = pairs.get(&Handle(info.handle)) {
+                    (info.key, info.private_key) = (state.key_of(*private).0, private.0);
+                }
+            }
+        });
+        Ok(())
     }
 
     pub(crate) fn undelete_keys(&mut self, request: UndeleteKeys) -> Result<(), Error> {
@@ -141,20 +176,16 @@ impl Connection {
         }))
     }
 
-    /// The public key of the newest version of a pair.
-    fn public_half_of(&mut self, key: strongroom_vault::Object) -> Result<Option<Handle>, Error> {
-        if key.meta.class != CKO_PRIVATE_KEY {
-            return Ok(None);
+    /// Below level 5, the public half of a pair's newest version. From then on the vault knows it.
+    fn public_half_of(&mut self, key: Object) -> Result<Option<Handle>, Error> {
+        if self.read_state(State::level) >= LINKS_KEY_PARTS {
+            return self.engine.link_objects().map(|()| None);
         }
-        let (domain, newest) = self.read_state(|state| {
+        let newest = self.read_state(|state| {
             let newest = state.other_versions(key.handle).find(|it| state.is_newest_version(*it));
-            (state.masking_domain(), newest.and_then(|it| state.object(it)).cloned())
+            newest.and_then(|it| state.object(it)).filter(|it| it.owner == key.owner).cloned()
         });
-        let key = VisibleObject::Token(Box::new(
-            newest.filter(|it| it.owner == key.owner).unwrap_or(key),
-        ));
-        let Some(public) = key.content(self)?.key()?.public_key() else { return Ok(None) };
-        Ok(self.engine.public_half(&domain, key.record(), &public)?.map(|half| half.handle))
+        Ok(self.engine.public_halves(&newest.unwrap_or(key))?.first().map(|half| half.handle))
     }
 
     pub(crate) fn transfer_and_delete_user(
@@ -230,6 +261,12 @@ fn key_info(state: &State, who: &Principal, key: &DeletedKey, now: ClusterTime) 
         check_value: meta.and_then(|it| it.check_value).map(Vec::from).unwrap_or_default(),
         version: first.and_then(|it| it.rules.version).map_or(0, |it| it.number),
         first_version: first.map_or(key.id, |it| it.first_version()).0,
+        key: first.map_or(key.id, |it| state.key_of(it.object.handle)).0,
+        private_key: first
+            .and_then(|it| state.private_version_of(&it.object))
+            .map_or(0, |it| it.handle.0),
+        is_superseded: false,
+        is_linking: first.is_some_and(|it| state.check_linked(&it.object).is_err()),
         record: key
             .set
             .records

@@ -214,6 +214,9 @@ impl Connection {
         template: &[Attribute],
     ) -> Result<(), Error> {
         let meta = self.changed(object, template)?;
+        if let Some(command) = self.restriction(object, &meta, template)? {
+            return self.change(command.into()).map(drop);
+        }
         if meta == object.meta {
             return Ok(());
         }

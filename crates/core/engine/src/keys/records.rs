@@ -157,7 +157,8 @@ impl Connection {
             Arc::clone(&session.content)
         };
         let blob = self.engine.masking.mask(&domain, id, &content)?;
-        let object = NewObject { id, owner: session.object.owner, meta, blob };
+        let public_key = super::links::public_key_hash(&meta, &content);
+        let object = NewObject { id, owner: session.object.owner, meta, public_key, blob };
         Ok(NewKey { number: key.number, ends_ms: key.ends_ms, object })
     }
 

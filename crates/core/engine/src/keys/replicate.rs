@@ -19,11 +19,11 @@ use strongroom_audit::uses::NO_MECHANISM;
 use strongroom_crypto::SecretBytes;
 use strongroom_crypto::symmetric::{self, AeadKey};
 use strongroom_vault::attributes::bip32::CKA_STRONGROOM_ANCESTORS;
-use strongroom_vault::level::REPLICATION_HAS_QUORUM;
+use strongroom_vault::level::{LINKS_KEY_PARTS, REPLICATION_HAS_QUORUM};
 use strongroom_vault::lifecycle::LifecycleCommand;
 use strongroom_vault::quorum::{Service, TOKEN_SECONDS_MAX};
 use strongroom_vault::requests::QuorumScope;
-use strongroom_vault::rules::{KeyVersion, Rules};
+use strongroom_vault::rules::{KeyPolicy, KeyVersion, Rules};
 use strongroom_vault::{
     Action, AttributeFlags, Command, Handle, KeyPermissions, NewObject, Object, ObjectId,
     ObjectMetadata, Outcome, PasswordVerifier, Refusal, Role, Signer, State, User, codec,
@@ -41,6 +41,7 @@ use crate::auth::users::user_name;
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::{Error, bail};
+use crate::keys::links::public_key_hash;
 use crate::keys::objects::VisibleObject;
 use crate::keys::rescue::RescueBody;
 use crate::masking::content::ObjectContent;
@@ -98,6 +99,9 @@ pub(super) struct KeyBody {
     /// Its policy and tags, as the vault encodes them.
     #[prost(bytes = "vec", tag = "6")]
     rules: Vec<u8>,
+    /// The same with the key's policy apart from this version's. In `rules` they are one, which any destination enforces.
+    #[prost(bytes = "vec", tag = "7")]
+    version_rules: Vec<u8>,
 }
 
 #[derive(PartialEq, Message)]
@@ -301,16 +305,16 @@ impl Connection {
             }
             let access = key_access(state, object.handle);
             // The copy does not rotate by itself.
-            let Rules { policy, tags, version, rotate_every_s: _, rotate_at_ms: _ } =
-                state.rules(object.handle).cloned().unwrap_or_default();
+            let mut rules = state.rules(object.handle).cloned().unwrap_or_default();
+            (rules.rotate_every_s, rules.rotate_at_ms, rules.key_created_ms) = (0, 0, None);
             let only = KeyVersion { first: handle, number: 1, replaced: false };
- let version = keeps_version.then(|| version.unwrap_or(only));
- let rules = Rules { policy, tags, version, rotate_every_s: 0, rotate_at_ms: 0 };
+            rules.version = keeps_version.then(|| rules.version.unwrap_or(only));
             let owner = user_name(state, object.owner).unwrap_or_default();
-            Ok((owner, access, codec::encode_rules(&rules)))
+            Ok((owner, access, rules))
         })?;
         let content = VisibleObject::Token(object.clone()).content(self)?;
-        let Object { id, mut meta, handle: _, owner: _, version: _, created_ms: _ } = *object;
+        let Object { id, mut meta, handle: _, owner: _, version: _, created_ms: _, link: _ } =
+            *object;
         // Its handles mean other keys in the destination.
         meta.more.remove(&CKA_STRONGROOM_ANCESTORS);
         Ok(KeyBody {
@@ -319,7 +323,12 @@ impl Connection {
             content: Some(mask::encode(&content)),
             owner,
             access: Some(access),
-            rules,
+            version_rules: if keeps_version { codec::encode_rules(&rules) } else { Vec::new() },
+            rules: codec::encode_rules(&Rules {
+                policy: rules.effective_policy(),
+                key_policy: KeyPolicy::default(),
+                ..rules
+            }),
         })
     }
 
@@ -465,7 +474,10 @@ impl Connection {
             return Err(DAMAGED);
         }
         self.check_new_kind(&meta, content.key.as_ref())?;
-        let rules = codec::decode_rules(&body.rules).map_err(|_| DAMAGED)?;
+        let has_key_policies =
+            !body.version_rules.is_empty() && self.read_state(State::level) >= LINKS_KEY_PARTS;
+        let rules = if has_key_policies { &body.version_rules } else { &body.rules };
+        let rules = codec::decode_rules(rules).map_err(|_| DAMAGED)?;
         let given = body.access.unwrap_or_default();
         let approvers = self.named_approvers(given.approvers)?;
         if let Some(requested) = &mut self.request.requested {
@@ -490,7 +502,8 @@ impl Connection {
             Ok((user(&body.owner)?, KeyPermissions { shared, manage_quorum, use_quorum, approvers, ..KeyPermissions::default() }))
         })?;
         let blob = self.engine.masking.mask(domain, id, &content)?;
-        Ok((NewObject { id, owner, meta, blob }, access, rules))
+        let public_key = public_key_hash(&meta, &content);
+        Ok((NewObject { id, owner, meta, public_key, blob }, access, rules))
     }
 
     fn insert_user(&mut self, body: &UserBody) -> Result<(), Error> {

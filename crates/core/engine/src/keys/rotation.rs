@@ -1,14 +1,15 @@
 //! Key rotation, and fallback to the version that made a message.
 //!
-//! A key rotates at its owner's request or when due. The new version takes the old one's name and rules, and the old
+//! A key rotates at its owner's request, or [when due](super::scheduled_rotation). The new version takes the old one's name and rules, and the old
 //! one stays for its existing messages. A program with the old handle keeps using it, while a search by name finds the
 //! new one. To let both read each other's messages, the engine tries all versions if an algorithm reports a wrong key.
 //! One rotation never makes two versions, or leaves a name without a key.
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::MECHANISMS;
-use strongroom_crypto::{Key, KeyKind, MechanismKind, Scheme, mechanism};
+use strongroom_crypto::mechanism::{MECHANISMS, RSA_BITS_STEP_TOKEN};
+use strongroom_crypto::{Key, KeyKind, KeyRange, MechanismKind, Scheme, mechanism};
 use strongroom_vault::attributes;
+use strongroom_vault::level::LINKS_KEY_PARTS;
 use strongroom_vault::{
     Action, AttributeFlags, Command, Handle, NewObject, Object, Outcome, Refusal,
 };
@@ -18,11 +19,9 @@ use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::{Error, bail};
 use crate::keys::create;
+use crate::keys::links::public_key_hash;
 use crate::keys::objects::VisibleObject;
 use crate::masking::content::ObjectContent;
-
-/// Objects looked at for a private key's public half before the state may change again.
-const SCANNED_MAX: usize = 4096;
 
 impl Connection {
     /// Rotates a key at its owner's request.
@@ -45,7 +44,7 @@ impl Connection {
             }
         };
         match made[..] {
-            [private, public] => Ok(message::Outcome::Pair(message::PairReply {
+            [private, public, ..] => Ok(message::Outcome::Pair(message::PairReply {
                 public_handle: public.0,
                 private_handle: private.0,
             })),
@@ -70,12 +69,25 @@ impl Connection {
         if let Err(not_short) = self.leave_batch() {
             return (handle, Err(not_short));
         }
+        let mut result = (handle, first);
         for other in self.other_versions(Handle(handle)) {
-            if let Ok(done) = attempt(self, other.0) {
-                return (other.0, Ok(done));
+            match attempt(self, other.0) {
+                Ok(done) => return (other.0, Ok(done)),
+                // The message may be intact, so it must not be called invalid.
+                Err(error) if error.ckr() == CKR_KEY_EXHAUSTED && result.0 == handle => {
+                    let message = format!(
+                        "the message may be for the key's version {:#018x}, but {error}",
+                        other.0
+                    );
+                    result = (other.0, Err(Error::caller(CKR_KEY_EXHAUSTED, message)));
+                }
+                Err(error @ (Error::Replication(_) | Error::CutOff(_))) => {
+                    result = (other.0, Err(error))
+                }
+                Err(_) => {}
             }
         }
-        (handle, first)
+        result
     }
 
     fn other_versions(&mut self, handle: Handle) -> Vec<Handle> {
@@ -116,46 +128,59 @@ fn is_of_another_key(mechanism: u64, error: strongroom_crypto::Error) -> bool {
 }
 
 impl Engine {
-    /// Makes the next version of a key that is due, if this HSM leads. One at a time: a long key must not keep
-    /// housekeeping from the rest.
-    pub(crate) fn rotate_due(&self) -> Result<(), Error> {
-        if !self.replicator.leads() {
-            return Ok(());
+    /// New keys in the place of a key and, if it is a private one, of its public halves.
+    pub(crate) fn successors(&self, object: &Object) -> Result<Vec<(Handle, NewObject)>, Error> {
+        let halves = self.check_rotatable(object)?;
+        let domain = self.replicator.state().read().masking_domain();
+        let content = self.content(&domain, object)?;
+        let old = content.key()?;
+        self.self_tested()?;
+        let is_slow =
+            matches!(old.kind(), KeyKind::RsaPrivate | KeyKind::SchemePrivate(Scheme::SlhDsa(_)));
+        let generate = || generate_like(old);
+        let key = if is_slow { self.slow_work.run(generate) } else { generate() }?;
+        let mut keys = Vec::with_capacity(1 + halves.len());
+        for half in &halves {
+            let public = key.public_key().ok_or(Error::Bug("the private key has no public key"))?;
+            keys.push(self.successor(&domain, half, public)?);
         }
-        let due = {
-            let state = self.replicator.state().read();
-            let due = state.due_rotation((self.clock)());
-            due.and_then(|handle| state.object(handle)).cloned()
-        };
-        let Some(object) = due else { return Ok(()) };
-        let keys = self.successors(&object)?;
-        self.propose_own(Command::RotateKeys { keys })?;
-        tracing::info!(handle = %object.handle, "rotated a key");
-        Ok(())
+        keys.insert(0, self.successor(&domain, object, key)?);
+        Ok(keys)
     }
 
-    /// New keys in the place of a key and, if it is a private one, of its public half.
-    pub(crate) fn successors(&self, object: &Object) -> Result<Vec<(Handle, NewObject)>, Error> {
+    /// Checks that a key can have a new version, before any is made. Returns the public halves that rotate with it.
+    pub(crate) fn check_rotatable(&self, object: &Object) -> Result<Vec<Object>, Error> {
         let domain = self.replicator.state().read().masking_domain();
         let content = self.content(&domain, object)?;
         let old = content.key()?;
         if !matches!(object.meta.class, CKO_SECRET_KEY | CKO_PRIVATE_KEY) {
             bail!("cannot rotate this object: name a secret key or a private key");
         }
-        self.self_tested()?;
-        let is_slow =
-            matches!(old.kind(), KeyKind::RsaPrivate | KeyKind::SchemePrivate(Scheme::SlhDsa(_)));
-        let generate = || generate_like(old);
-        let key = if is_slow { self.slow_work.run(generate) } else { generate() }?;
-        let public = match old.public_key() {
-            Some(old) => self.public_half(&domain, object, &old)?.zip(key.public_key()),
-            None => None,
-        };
-        let mut keys = vec![self.successor(&domain, object, key)?];
-        if let Some((half, key)) = public {
-            keys.push(self.successor(&domain, &half, key)?);
+        let halves = self.public_halves(object)?;
+        self.replicator.state().read().check_rotatable(object, &Vec::from_iter(&halves))?;
+        generator(object)?;
+        check_generatable(old)?;
+        Ok(halves)
+    }
+
+    /// The live public halves of a version that a search by name finds. Below level 5, the vault takes only one.
+    pub(super) fn public_halves(&self, private: &Object) -> Result<Vec<Object>, Error> {
+        if private.meta.class != CKO_PRIVATE_KEY {
+            return Ok(Vec::new());
         }
-        Ok(keys)
+        if self.replicator.state().read().level() < LINKS_KEY_PARTS {
+            let pairs = self.infer_pairs(std::slice::from_ref(private))?;
+            let state = self.replicator.state().read();
+            let mut halves = pairs
+                .iter()
+                .filter(|(half, of)| **of == private.handle && state.is_newest_version(**half));
+            return Ok(Vec::from_iter(halves.find_map(|(half, _)| state.object(*half)).cloned()));
+        }
+        self.link_objects()?;
+        let state = self.replicator.state().read();
+        let private = state.object(private.handle).ok_or_else(Refusal::no_such_object)?;
+        state.check_linked(private)?;
+        Ok(state.current_halves(private).into_iter().cloned().collect())
     }
 
     fn successor(
@@ -169,41 +194,28 @@ impl Engine {
         let id = create::object_id()?;
         let content = ObjectContent::new(&meta, Some(key), Vec::new());
         let blob = self.masking.mask(domain, id, &content)?;
-        Ok((old.handle, NewObject { id, owner: old.owner, meta, blob }))
+        let public_key = public_key_hash(&meta, &content);
+        Ok((old.handle, NewObject { id, owner: old.owner, meta, public_key, blob }))
     }
+}
 
-    /// The newest public key object of its owner that has the same key.
-    pub(super) fn public_half(
-        &self,
-        domain: &[u8; 16],
-        private: &Object,
-        public: &Key,
-    ) -> Result<Option<Object>, Error> {
-        // The check value of both halves is the public key's.
-        let alike = |object: &&Object| {
-            object.owner == private.owner && object.meta.check_value == private.meta.check_value
-        };
-        let mut after = Handle(0);
-        loop {
-            let (last, found) = {
-                let state = self.replicator.state().read();
-                let looked = state.objects_of_class_after(CKO_PUBLIC_KEY, after).take(SCANNED_MAX);
-                let looked: Vec<&Object> = looked.collect();
-                let newest = |object: &&Object| state.is_newest_version(object.handle);
-                let found = looked.iter().copied().filter(alike).filter(newest).cloned();
-                (looked.last().map(|object| object.handle), found.collect::<Vec<_>>())
-            };
-            for object in found {
-                let content = self.content(domain, &object)?;
-                if content.key()?.to_spki() == public.to_spki() {
-                    return Ok(Some(object));
-                }
-            }
-            match last {
-                Some(last) => after = last,
-                None => return Ok(None),
-            }
+/// Refuses an imported key of a kind or size that [`generate_like`] can't make.
+fn check_generatable(old: &Key) -> Result<(), Error> {
+    let bits = old.size_bits();
+    match old.kind() {
+        KeyKind::RsaPrivate
+            if !KeyRange::Standard.rsa_bits().contains(&bits)
+                || !bits.is_multiple_of(RSA_BITS_STEP_TOKEN) =>
+        {
+            bail!(
+                CKR_KEY_SIZE_RANGE,
+                "cannot rotate the key: the HSM cannot generate RSA-{bits}. Create a new key of a usual size"
+            )
         }
+        KeyKind::FiniteFieldPrivate(_) => {
+            bail!(CKR_KEY_TYPE_INCONSISTENT, "cannot rotate a DSA or DH key: create a new key")
+        }
+        _ => Ok(()),
     }
 }
 

@@ -3,10 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use cryptoki_sys::{CKO_PRIVATE_KEY, CKO_SECRET_KEY};
 use strongroom_vault::rules::{
     KeyPolicy, KeyUseRequest, KeyVersion, Network, RateLimit, Rules, RulesChange,
 };
-use strongroom_vault::{AttributeFlags, Command, Handle, LogIndex, Object, State};
+use strongroom_vault::{Action, AttributeFlags, Command, Handle, LogIndex, Object, State};
 use strongroom_wire::message::{KeyRules, SetKeyRules, UseRate};
 
 use crate::connection::{Channel, Connection};
@@ -57,13 +58,17 @@ pub(crate) struct StoredPolicy {
 
 /// The policies that bind a key. Most keys have none.
 pub(crate) fn policies_of(state: &State, object: &Object) -> Vec<StoredPolicy> {
-    let policy = |key| {
-        let policy = Some(&state.rules(key)?.policy)
-            .filter(|policy| **policy != KeyPolicy::default())?
-            .clone();
-        Some(StoredPolicy { key, policy, since: state.ledger(key).map(|ledger| ledger.since) })
-    };
-    object.governing_keys().filter_map(policy).collect()
+    let policies = object
+        .governing_keys()
+        .filter_map(|key| Some((key, state.rules(key)?)))
+        .flat_map(|(key, rules)| {
+            let since = state.ledger(key).map(|ledger| ledger.since);
+            [(key, &rules.policy, since), (key, &rules.key_policy, None)]
+        });
+    let policies = policies.filter(|(_, policy, _)| **policy != KeyPolicy::default());
+    policies
+        .map(|(key, policy, since)| StoredPolicy { key, policy: policy.clone(), since })
+        .collect()
 }
 
 /// A client's address. One on a UNIX socket is on this machine.
@@ -93,6 +98,14 @@ impl Connection {
         // Below level 3, `apply` does not check this.
         if change.uses_max.is_some() || change.rate.is_some() {
             self.read_state(|state| state.check_count_may_restart(handle))?;
+        }
+        if change.rotate_every_s.is_some_and(|every_s| every_s != 0) {
+            let object = self.object(handle)?;
+            self.may(&Action::Own(object.record()))?;
+            if matches!(object.meta().class, CKO_SECRET_KEY | CKO_PRIVATE_KEY) {
+                self.engine.wait(self.request.saw)?;
+                self.engine.check_rotatable(object.record())?;
+            }
         }
         self.change(Command::SetRules { handle, change })?;
         Ok(())
@@ -143,7 +156,8 @@ pub(crate) fn shown_network(network: &Network) -> String {
 
 /// A key's rules, for users who may see the key.
 pub(crate) fn shown(state: &State, handle: Handle) -> Option<KeyRules> {
-    let Rules { policy, tags, version, rotate_every_s, rotate_at_ms } = state.rules(handle)?;
+    let rules @ Rules { tags, version, rotate_every_s, rotate_at_ms, .. } = state.rules(handle)?;
+    let policy = rules.effective_policy();
     let RateLimit { uses, seconds } = policy.rate;
     let version = version.as_ref();
     Some(KeyRules {

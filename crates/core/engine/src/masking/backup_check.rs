@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use strongroom_vault::Object;
+use strongroom_vault::whole_key::PublicKeyHash;
 
 use crate::error::Error;
+use crate::keys::links::public_key_hash;
 use crate::masking::content::ObjectContent;
 use crate::masking::mask::ObjectMasker;
 use crate::masking::secrets::EpochSecrets;
 
-/// Opens masked objects, and reveals only whether that worked.
+/// Opens masked objects, and reveals only whether that worked, and hashes of public keys.
 pub struct MaskedObjectChecker {
     masking: ObjectMasker,
     domain: [u8; 16],
@@ -30,6 +32,12 @@ impl MaskedObjectChecker {
     #[must_use]
     pub fn opens(&self, object: &Object, blob: &[u8]) -> bool {
         self.open(object, blob).is_ok()
+    }
+
+    /// The hash that links an object to its key; `None` if it does not open, or has no public key.
+    #[must_use]
+    pub fn public_key(&self, object: &Object, blob: &[u8]) -> Option<PublicKeyHash> {
+        public_key_hash(&object.meta, &*self.open(object, blob).ok()?)
     }
 
     /// The object's body under another cluster's masking key; `None` if it does not open.

@@ -176,6 +176,7 @@ fn parts(operation: &mut Operation) -> Option<OperationParts<'_>> {
         ),
         Operation::SetAttributes(it) => on_key("set-meta", it.handle),
         Operation::DestroyObject(it) => on_key("destroy-object", it.handle),
+        Operation::DeleteKey(it) => on_key("destroy-object", it.handle),
         Operation::ShareKey(it) => OperationParts {
             user: &it.user,
             ..on_key(if it.share { "share-object" } else { "unshare-object" }, it.handle)

@@ -8,6 +8,7 @@ use strongroom_files::hex;
 use strongroom_pki::SignedContent;
 use strongroom_vault::guard::{AttackGuard, is_enforced};
 use strongroom_vault::requests::{QuorumScope, RequestTerms};
+use strongroom_vault::whole_key::KeyCommand;
 use strongroom_vault::{AttributeFlags, Command, Handle, Object, Principal, State};
 use strongroom_wire::frame::FrameMessage as _;
 use strongroom_wire::limits::{REQUEST_CONTENT_BYTES_MAX, REQUEST_SECONDS_DEFAULT};
@@ -92,6 +93,7 @@ impl Connection {
             statement.cluster_id =
                 if is_unique { state.cluster_id().to_owned() } else { String::new() };
             add_quorums(&mut statement, state, scopes);
+            statement.details.extend(whole_key_effect(state, who, command)?);
             arguments
                 .shown
                 .operation
@@ -141,6 +143,31 @@ fn add_quorums(statement: &mut RequestStatement, state: &State, scopes: &BTreeSe
     }
 }
 
+/// What a command does beyond the version that it names.
+fn whole_key_effect(
+    state: &State,
+    who: &Principal,
+    command: &Command,
+) -> Result<Option<String>, Error> {
+    let handle = match command {
+        Command::WholeKey(command) => match **command {
+            KeyCommand::Delete { handle } => {
+                let count = state.plan_key_deletion(who, handle)?.len();
+                return Ok(Some(format!(
+                    "it deletes {count} objects: ALL versions, public keys and certificates of the key"
+                )));
+            }
+            _ => command.handle(),
+        },
+        Command::ShareObject { handle, share: false, .. } => Some(*handle),
+        Command::SetRules { handle, change } if change.is_key_wide() => Some(*handle),
+        _ => None,
+    };
+    let has_others =
+        handle.map(|it| state.bound_versions(it)).transpose()?.is_some_and(|it| !it.is_empty());
+    Ok(has_others.then(|| "it applies to ALL versions of the key".to_owned()))
+}
+
 /// Adds what an operation names only by a number.
 fn add_targets(
     statement: &mut RequestStatement,
@@ -162,7 +189,7 @@ fn add_targets(
             statement.details.push(format!("it lets {:?} log in as {}", info.subject, info.user));
             &[]
         }
-        Operation::DestroyObject(_) => {
+        Operation::DestroyObject(_) | Operation::DeleteKey(_) => {
             statement.details.push(
                 match state.keep_deleted_seconds().filter(|seconds| *seconds > 0) {
                     Some(seconds) => format!(

@@ -220,7 +220,15 @@ pub(crate) fn decode(
     sound.then(|| {
         let owner = UserId(body.owner);
         ClientCopy::Object(Arc::new(SessionObject {
-            object: Object { handle, id: ObjectId::default(), owner, version, created_ms: 0, meta },
+            object: Object {
+                handle,
+                id: ObjectId::default(),
+                owner,
+                version,
+                created_ms: 0,
+                link: None,
+                meta,
+            },
             session: given.session,
             login,
             content: Arc::new(content),
@@ -263,6 +271,7 @@ mod tests {
             object: Object {
                 handle: Handle(Handle::SESSION_BIT | 5),
                 created_ms: 0,
+                link: None,
                 id: ObjectId::default(),
                 owner: UserId(3),
                 version: 4,

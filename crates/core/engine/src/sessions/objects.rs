@@ -415,6 +415,7 @@ mod tests {
                 handle: Handle(0),
                 id: ObjectId([0; 16]),
                 created_ms: 0,
+                link: None,
                 owner: UserId(3),
                 version: 0,
                 meta: meta.clone(),

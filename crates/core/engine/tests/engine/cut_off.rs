@@ -376,7 +376,13 @@ fn lagging_hsm_catches_up_before_it_refuses_a_change() {
     here.done(set_label(handle, b"second"));
 
     let role = Role::CryptoUser.into();
-    here.done(Operation::ShareKey(ShareKey { handle, user: "bob".into(), role, share: true }));
+    here.done(Operation::ShareKey(ShareKey {
+        handle,
+        user: "bob".into(),
+        role,
+        share: true,
+        all_versions: false,
+    }));
     assert_eq!(bob.refused(destroy(handle)), CKR_ACTION_PROHIBITED);
     alice.call(transfer_to_bob(handle)).unwrap();
     bob.done(destroy(handle));

@@ -15,7 +15,7 @@ use crate::support::*;
 
 /// An audit log that outlives its HSM's process.
 #[derive(Default)]
-struct StoredLog {
+pub(crate) struct StoredLog {
     records: Mutex<Vec<Record>>,
     pruned: Mutex<usize>,
 }
@@ -74,7 +74,7 @@ impl EngineEnvironment for LogHost {
 }
 
 /// A new process over the cluster's state and this log.
-fn start(cluster: &Hsm, log: &Arc<StoredLog>) -> Hsm {
+pub(crate) fn start(cluster: &Hsm, log: &Arc<StoredLog>) -> Hsm {
     let host = Arc::new(LogHost { log: Arc::clone(log), written: OnceLock::new() });
     let options = Options { host: host.clone(), ..Options::default() };
     let hsm = Hsm::of(Arc::clone(&cluster.memory), cluster.memory.clone(), options);
@@ -84,7 +84,9 @@ fn start(cluster: &Hsm, log: &Arc<StoredLog>) -> Hsm {
 }
 
 fn ask(client: &mut Client, handles: &[u64]) -> LastUsesReply {
-    match client.call(Operation::LastUses(LastUses { handles: handles.to_vec() })) {
+    match client
+        .call(Operation::LastUses(LastUses { handles: handles.to_vec(), whole_keys: false }))
+    {
         Ok(Some(Outcome::LastUses(reply))) => *reply,
         other => panic!("no last uses: {other:?}"),
     }

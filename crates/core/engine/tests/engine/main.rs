@@ -40,5 +40,6 @@ mod supervisor;
 mod support;
 mod token;
 mod users;
+mod whole_keys;
 mod workload_logins;
 mod wrapping;

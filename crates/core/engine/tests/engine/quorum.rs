@@ -60,7 +60,7 @@ pub(crate) fn approval(approval_data: Vec<u8>, signers: &[(&str, &Signer)]) -> A
 
 fn share(handle: u64, share: bool) -> Operation {
     let (user, role) = ("bob".to_owned(), Role::CryptoUser.into());
-    Operation::ShareKey(ShareKey { handle, user, role, share })
+    Operation::ShareKey(ShareKey { handle, user, role, share, all_versions: false })
 }
 
 /// An AES key of Alice's, which signs and may leave; shared with Bob if `quorum`, two must agree.
@@ -141,7 +141,13 @@ fn each_use_of_a_key_with_a_quorum_takes_an_approval_of_its_own() {
     let carol = "carol".to_owned();
     hsm.admin().done(create_user(&carol, Role::CryptoUser));
     let role = Role::CryptoUser.into();
-    alice.done(Operation::ShareKey(ShareKey { handle, user: carol, role, share: true }));
+    alice.done(Operation::ShareKey(ShareKey {
+        handle,
+        user: carol,
+        role,
+        share: true,
+        all_versions: false,
+    }));
     assert_eq!(alice.refused(share(handle, false)), CKR_KEY_FUNCTION_NOT_PERMITTED);
 }
 

@@ -45,7 +45,13 @@ fn a_key_arrives_with_all_that_was_said_of_it() {
     let flags = [(CKA_LABEL, &b"payroll"[..]), (CKA_EXTRACTABLE, FALSE)];
     let handle = here.object(aes(&flags));
     let (bob, role) = ("bob".to_owned(), Role::CryptoUser.into());
-    here.done(Operation::ShareKey(ShareKey { handle, user: bob, role, share: true }));
+    here.done(Operation::ShareKey(ShareKey {
+        handle,
+        user: bob,
+        role,
+        share: true,
+        all_versions: false,
+    }));
     let tags = [("env".to_owned(), "prod".to_owned())].into();
     let rules = SetKeyRules { handle, uses_max: Some(2), tags, ..SetKeyRules::default() };
     here.done(Operation::SetKeyRules(rules));

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use prost::Message;
-use strongroom_engine::record_message;
+use strongroom_engine::{MaskedObjectChecker, record_message};
 use strongroom_vault::level::KEEPS_DELETED_KEYS;
 use strongroom_vault::rescue::{KeySelection, RescueItem, RescueStatus};
 use strongroom_vault::{Handle, ObjectSet, Replicator as _, State};
@@ -23,12 +23,13 @@ pub(super) fn search(
     backup: &OpenedBackup<'_>,
     KeySearch { labels, handles, is_rescue }: KeySearch,
 ) -> Result<BackupContents, BackupError> {
-    let (secrets, old) = backup.state()?;
+    let (secrets, mut old) = backup.state()?;
     check_owner(&secrets, &old)?;
     let selection = KeySelection {
         labels: labels.into_iter().collect(),
         handles: handles.into_iter().map(Handle).collect(),
     };
+    link(&mut old, backup, &checker(&secrets)?, &selection)?;
     let sets = old.select_for_rescue(&selection);
     let unmatched = selection.unmatched(&sets);
     // A key must not count as missing because this HSM lags.
@@ -72,6 +73,27 @@ pub(super) fn search(
         (found.parcel, found.is_parcel_withheld) = (Vec::new(), true);
     }
     Ok(BackupContents { found: Some(found), ..contents(&backup.header, &old) })
+}
+
+/// Links the selected keys of a backup from before level 5, whose state does not know their parts.
+fn link(
+    old: &mut State,
+    backup: &OpenedBackup<'_>,
+    checker: &MaskedObjectChecker,
+    selection: &KeySelection,
+) -> Result<(), BackupError> {
+    let mut public_keys = Vec::new();
+    let wanted = HashMap::<_, _>::from_iter(old.unidentified_near(selection).map(|it| (it.id, it)));
+    if !wanted.is_empty() {
+        backup.read_bodies(|id, blob| {
+            let Some(object) = wanted.get(&id) else { return };
+            public_keys
+                .extend(checker.public_key(object, blob).map(|hash| (object.handle, id, hash)));
+        })?;
+    }
+    drop(wanted);
+    old.link_backup(&public_keys);
+    Ok(())
 }
 
 fn plan(

@@ -1,4 +1,4 @@
-//! The problems that an HSM finds in its guards: its audit log, locked users, its memory, its disk, and the cluster's
+//! The problems that an HSM finds in its guards: its audit log, locked users, keys, its memory, its disk, and the cluster's
 //! clocks.
 
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use strongroom_pki::calendar;
 use strongroom_vault::clock::ClusterTime;
 use strongroom_vault::level::{HAS_QUORUM_REQUESTS, KEEPS_DELETED_KEYS};
-use strongroom_vault::{MajorityContact, Phase, Role, State};
+use strongroom_vault::{Handle, MajorityContact, Object, Phase, Role, State};
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
 
 use crate::hsm::{ClientComponents, Hsm};
@@ -62,6 +62,10 @@ pub(crate) fn problems(
         held_destructions(state, now),
         no_deletion_policy(state).filter(|_| hsm.is_supervised()),
         quorum_tokens(state),
+        failed_rotations(&service.engine.failed_rotations(state)),
+        outdated_certificates(state),
+        outdated_public_keys(state),
+        ambiguous_parts(state),
     ];
     found.into_iter().flatten().collect()
 }
@@ -177,6 +181,55 @@ fn quorum_tokens(state: &State) -> Option<Problem> {
     let message = "a quorum is set, and tokens can still meet it, whose approvers don't see what they approve: have the admins run `cloudhsm-cli quorum request enforce`";
     (state.level() >= HAS_QUORUM_REQUESTS && state.has_any_quorum() && !state.enforces_requests())
         .then(|| Problem::new(ProblemKind::QuorumTokens, message))
+}
+
+fn failed_rotations(failures: &[(Handle, String)]) -> Option<Problem> {
+    let keys = listed(failures.iter().map(|(key, _)| reference(*key)))?;
+    let (first, reason) = failures.first()?;
+    let message = format!(
+        "the scheduled rotation of key {keys} is skipped. For {}: {reason}. Its owner can also end the schedule with \
+         `cloudhsm-cli key set-rotation --every none`",
+        reference(*first)
+    );
+    Some(Problem::new(ProblemKind::RotationFailing, message))
+}
+
+/// The newest versions of the keys that have an outdated part for which `is_wanted` is true.
+fn outdated_keys(state: &State, is_wanted: impl Fn(&Object) -> bool) -> Option<String> {
+    let keys =
+        state.outdated_keys().filter(|key| state.outdated_parts(*key).into_iter().any(&is_wanted));
+    listed(keys.filter_map(|key| state.main_part(key)).map(|it| reference(it.handle)))
+}
+
+fn outdated_certificates(state: &State) -> Option<Problem> {
+    let keys = outdated_keys(state, |part| !part.is_public_half())?;
+    let message = format!(
+        "key {keys} was rotated, and has a certificate only for an older version, so programs may pair the two wrongly: \
+         have its owner replace the certificate with one for the new version"
+    );
+    Some(Problem::new(ProblemKind::CertificateOutdated, message))
+}
+
+fn outdated_public_keys(state: &State) -> Option<Problem> {
+    let keys = outdated_keys(state, Object::is_public_half)?;
+    let message = format!(
+        "a search by name finds no public key that matches key {keys}, or a wrong one: have its owner export the right one \
+         with `cloudhsm-cli key generate-file --encoding pem`, import it, and delete the wrong one"
+    );
+    Some(Problem::new(ProblemKind::PublicKeyOutdated, message))
+}
+
+fn ambiguous_parts(state: &State) -> Option<Problem> {
+    let parts = listed(state.ambiguous_parts().map(|it| reference(it.handle)))?;
+    let message = format!(
+        "several private keys match the public key or certificate {parts}, so it is not rotated, transferred or deleted with \
+         any of them: have its owner give it the id or the label of its private key"
+    );
+    Some(Problem::new(ProblemKind::KeyAmbiguous, message).with_severity(Severity::Notice))
+}
+
+fn reference(handle: Handle) -> String {
+    format!("{:#018x}", handle.0)
 }
 
 /// The first few names, and how many follow; `None` if there is none.

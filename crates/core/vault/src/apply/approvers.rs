@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::bad;
 use crate::access::NamedApprovers;
-use crate::level::HAS_QUORUM_REQUESTS;
+use crate::level::{HAS_QUORUM_REQUESTS, LINKS_KEY_PARTS};
 use crate::limits::{NAMED_APPROVERS_MAX, SIGNER_KEY_BYTES_MAX};
 use crate::quorum::Service;
 use crate::refusal::prohibited;
@@ -74,7 +74,8 @@ impl State {
                 "name the approvers of a key that was created with a quorum value of at least 2",
             ));
         }
-        if !self.is_newest_version(key) {
+        let is_latest = self.level() >= LINKS_KEY_PARTS && self.is_latest_version(key);
+        if !(self.is_newest_version(key) || is_latest) {
             return Err(bad(
                 "select the key's newest version: the approvers are set for all versions",
             ));

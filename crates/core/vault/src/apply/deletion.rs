@@ -7,9 +7,11 @@ use cryptoki_sys::CKR_OBJECT_HANDLE_INVALID;
 use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::deletion::{DeletedKey, KEPT_RECORD_PREFIX, RetentionPeriod};
+use crate::level::LINKS_KEY_PARTS;
 use crate::limits::{EXPIRED_PER_ENTRY_MAX, KEEP_DELETED_SECONDS_MAX, RECORD_BYTES_MAX};
 use crate::refusal::prohibited;
 use crate::rules::is_key;
+use crate::whole_key::LinkState;
 use crate::{
     Action, Handle, KeyPermissions, ObjectSet, Outcome, Phase, Principal, Refusal, State, UserId,
 };
@@ -37,13 +39,17 @@ impl State {
         )
     }
 
-    /// Deletes an object, and keeps it if it is a key and the policy says so.
+    /// Deletes an object, and keeps it if it is a key or a key's certificate and the policy says so.
     pub(super) fn delete_object(&mut self, handle: Handle) {
-        let is_kept = self.keeps_deleted_keys();
-        match self.object(handle).filter(|object| is_kept && is_key(&object.meta)) {
-            Some(object) => self.keep(handle, object.owner, self.object_set(object)),
-            None => self.remove_object(handle),
+        let Some(object) = self.object(handle).cloned() else { return };
+        if self.keeps_deleted_keys() && (is_key(&object.meta) || object.linked_key().is_some()) {
+            self.keep(handle, object.owner, self.object_set(&object));
+        } else {
+            let key = self.key_of(handle);
+            self.remove_object(handle);
+            self.note_destroyed_part(key, self.time_ms());
         }
+        self.relink_parts_of(&object);
     }
 
     /// The same for a record, with its keys and children.
@@ -64,7 +70,16 @@ impl State {
     fn keep(&mut self, id: Handle, owner: UserId, set: ObjectSet) {
         let (retention, now_ms) = (self.new_retention(), self.time_ms());
         // If the clock was set back, the key must not pass for a short-lived one.
-        let lifetimes = set.objects.iter().map(|it| it.object.created_ms.abs_diff(now_ms));
+        // A program may copy and delete a public key in a loop, so such a part has only its own age.
+        let is_added = self
+            .object(id)
+            .and_then(|it| it.link)
+            .is_some_and(|it| matches!(it.state, LinkState::Inferred(_)));
+        let of_key = self
+            .key_created_ms(self.key_of(id))
+            .filter(|_| self.level() >= LINKS_KEY_PARTS && !is_added);
+        let created = set.objects.iter().map(|it| it.object.created_ms).chain(of_key);
+        let lifetimes = created.map(|created_ms| created_ms.abs_diff(now_ms));
         let key =
             DeletedKey { id, owner, lifetime_ms: lifetimes.max().unwrap_or(0), retention, set };
         let handles: Vec<Handle> = key.set.object_handles().collect();
@@ -101,9 +116,13 @@ impl State {
     }
 
     pub(super) fn destroy_deleted(&mut self, id: Handle) {
-        for complete in self.take_deleted(id).into_iter().flat_map(|key| key.set.objects) {
+        let key = self.key_of(id);
+        let Some(DeletedKey { set, retention, .. }) = self.take_deleted(id) else { return };
+        for complete in set.objects {
             self.destroy_blob(&complete.object);
+            self.relink_parts_of(&complete.object);
         }
+        self.note_destroyed_part(key, retention.deleted_ms);
     }
 
     pub(super) fn undelete(

@@ -12,6 +12,7 @@ mod deletion;
 mod departures;
 mod last_use;
 mod lifecycle;
+mod links;
 mod logins;
 mod members;
 mod mtls;
@@ -23,6 +24,7 @@ mod put_back;
 mod quorum;
 mod replicate;
 mod requests;
+mod rotation;
 mod rules;
 mod secrets;
 mod security_domain;
@@ -32,6 +34,7 @@ mod transfer;
 mod trust;
 mod user_records;
 mod users;
+mod whole_key;
 
 use cryptoki_sys::CKR_GENERAL_ERROR;
 
@@ -67,6 +70,7 @@ impl State {
         let (stamp_ms, had_running_time) = (entry.time_ms, self.has_running_time());
         self.follow_stamp(stamp_ms);
         let result = self.apply_once(entry);
+        self.update_outdated_keys();
         if self.has_running_time() && !had_running_time {
             // The level has risen. Until now the state has kept the highest time that a clock ever showed.
             self.follow_stamp(stamp_ms);
@@ -118,6 +122,7 @@ impl State {
         };
         let needs_backup = command.needs_backup();
         let outcome = self.execute(who, command)?;
+        self.link_created(&self.key_events.created.clone());
         if needs_backup {
             self.note_change();
         }
@@ -174,6 +179,7 @@ impl State {
                 self.run_schedule(&who, record, successor)
             }
             Command::Lifecycle(command) => self.execute_lifecycle(&who, *command),
+            Command::WholeKey(command) => self.execute_key_command(&who, *command),
             Command::Request(command) => self.execute_request_command(&who, *command),
             Command::ReportUses(report) => self.report_uses(&who, *report),
             Command::Tick { running_ms } => self.tick(&who, running_ms),
@@ -345,14 +351,20 @@ impl State {
     }
 
     /// Stores an object's blob, and its metadata at version 1.
-    fn insert_new(&mut self, handle: Handle, NewObject { id, owner, meta, blob }: NewObject) {
+    fn insert_new(&mut self, handle: Handle, object: NewObject) {
+        let NewObject { id, owner, meta, public_key, blob } = object;
         self.changes.0.push(StateChange::PutBlob { id, blob });
         let created_ms = if self.level() >= KEEPS_DELETED_KEYS { self.time_ms() } else { 0 };
-        self.put_object(Object { handle, id, owner, version: 1, created_ms, meta });
+        let link = self.new_link(public_key, &meta);
+        self.key_events.created.extend(link.map(|_| handle));
+        self.put_object(Object { handle, id, owner, version: 1, created_ms, link, meta });
     }
 
     fn put_object(&mut self, object: Object) {
         self.changes.put(RecordKey::Object(object.handle), codec::encode_object(&object));
+        if object.link.is_some() {
+            self.outdated.changed.extend([object.handle, self.key_of(object.handle)]);
+        }
         self.objects.put(object);
     }
 
@@ -365,6 +377,9 @@ impl State {
 
     /// Takes an object out of all live tables, and leaves its blob.
     fn unlist_object(&mut self, handle: Handle) -> Option<Object> {
+        if self.object(handle)?.link.is_some() {
+            self.outdated.changed.push(self.key_of(handle));
+        }
         let object = self.objects.remove(handle)?;
         self.changes.delete(RecordKey::Object(handle));
         self.remove_access(handle);

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use cryptoki_sys::CKR_DEVICE_MEMORY;
 
+use super::rules::has_permanent_policy;
 use super::{Reply, bad};
 use crate::attributes;
 use crate::limits::OBJECTS_PER_ENTRY_MAX;
 use crate::refusal::failed;
+use crate::rules::KeyPolicy;
 use crate::{
     Action, AttributeFlags, Handle, NewObject, Object, ObjectMetadata, Outcome, Principal, Refusal,
     State, UserId,
@@ -80,8 +82,17 @@ impl State {
         if object.version != version {
             return Err(failed("another request changed the object at the same time; try again"));
         }
+        let was_permanent = has_permanent_policy(object);
         let object = Object { version: version + 1, meta, ..object.clone() };
+        let becomes_permanent = !was_permanent && has_permanent_policy(&object);
         self.put_object(object);
+        self.update_links(handle);
+        if becomes_permanent
+            && self.rules(handle).is_some_and(|it| it.key_policy != KeyPolicy::default())
+        {
+            // Its key's policy can still be loosened, so the present limits become the version's own.
+            self.update_stored(handle, |it| it.rules.policy = it.rules.effective_policy());
+        }
         Ok(Outcome::Done)
     }
 }
@@ -116,6 +127,7 @@ mod tests {
             id: ObjectId([id; 16]),
             owner,
             meta,
+            public_key: None,
             blob: vec![1],
         };
         let private = ObjectMetadata {

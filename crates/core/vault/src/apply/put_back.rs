@@ -7,9 +7,12 @@ use cryptoki_sys::CKR_DEVICE_MEMORY;
 use super::{Reply, bad};
 use crate::ancestry::ancestors;
 use crate::last_use::LastUse;
-use crate::limits::{USER_RECORDS_BYTES_MAX, VERSIONS_MAX};
+use crate::level::LINKS_KEY_PARTS;
+use crate::limits::{USER_RECORDS_BYTES_MAX, VERSION_NUMBER_MAX, VERSIONS_MAX};
 use crate::refusal::{failed, prohibited};
 use crate::rules::{KeyVersion, Rules, UseLedger};
+use crate::state::is_public_part;
+use crate::whole_key::has_public_key;
 use crate::{
     Action, CompleteObject, Handle, KeyPermissions, ObjectSet, Outcome, Principal, Refusal, Role,
     State, StateChange, attributes,
@@ -23,6 +26,7 @@ impl State {
         blobs: Vec<Vec<u8>>,
     ) -> Reply {
         self.authorise(who, &Action::ManageUsers)?;
+        set.objects.iter_mut().for_each(|it| self.admit(it));
         if blobs.len() != set.objects.len() || !self.is_well_formed(&set) {
             return Err(bad("the rescued objects are malformed"));
         }
@@ -58,11 +62,37 @@ impl State {
         let handles: Vec<_> = set.objects.iter().map(|it| it.object.handle).collect();
         self.put_back(set);
         for handle in handles {
+            self.hide_replaced_half(handle);
             // Its last use was destroyed with it.
             let unknown = LastUse { tracked_since_ms: self.time_ms(), ..LastUse::default() };
             self.merge_last_use(handle, unknown);
         }
         Ok(Outcome::Done)
+    }
+
+    /// Fits an object from a backup to this cluster's level, and to the parts of its key that are here.
+    fn admit(&self, arrival: &mut CompleteObject) {
+        if self.level() < LINKS_KEY_PARTS {
+            // An older HSM does not see these fields, and all must reach the same state.
+            (arrival.object.link, arrival.rules.key_policy, arrival.rules.key_created_ms) =
+                Default::default();
+            return;
+        }
+        self.bind_arrival(arrival);
+    }
+
+    /// A half from before a rotation must not be found beside the new private key.
+    fn hide_replaced_half(&mut self, handle: Handle) {
+        let half = self.object(handle).filter(|it| it.is_public_half());
+        let version = half.and_then(|it| self.stored_version(self.private_version_of(it)?.handle));
+        if let Some(version) = version.filter(|it| it.replaced) {
+            self.update_stored(handle, |it| it.mark_replaced(version.number));
+        }
+    }
+
+    /// The highest number that an arriving version may have.
+    pub(super) fn version_number_max(&self) -> u32 {
+        if self.level() >= LINKS_KEY_PARTS { VERSION_NUMBER_MAX } else { 2 * VERSIONS_MAX }
     }
 
     /// Whether a set could have come from a state. Its decoder has checked the limits of each part.
@@ -74,7 +104,9 @@ impl State {
         let is_valid = |it: &CompleteObject| {
             attributes::check_new(&it.object.meta, self.personality()).is_ok()
                 && it.ledger.is_some() == it.rules.policy.is_limited()
-                && it.version_number() <= 2 * VERSIONS_MAX
+                && it.version_number() <= self.version_number_max()
+                && (it.object.link.is_none() || has_public_key(&it.object.meta))
+                && (it.object.linked_key().is_none() || is_public_part(&it.object))
                 && references(it).all(is_in_range)
         };
         let (mut names, mut parents) = (BTreeSet::new(), BTreeSet::new());
@@ -130,7 +162,8 @@ impl State {
 
     /// The blobs are stored already.
     pub(super) fn put_back(&mut self, set: ObjectSet) {
-        self.key_events.changed.extend(set.object_handles());
+        let handles = Vec::from_iter(set.object_handles());
+        self.key_events.changed.extend(&handles);
         let mut versions = Vec::new();
         let now_ms = self.time_ms();
         for CompleteObject { mut object, access, mut rules, ledger } in set.objects {
@@ -155,6 +188,7 @@ impl State {
             record.version = self.applied();
             self.put_user_record(record);
         }
+        handles.into_iter().for_each(|handle| self.update_links(handle));
     }
 
     /// Sorts a key's users into the live and the deleted ones, and drops those that are gone.
@@ -203,5 +237,8 @@ impl State {
 
 /// The other keys that a key names by their handles.
 fn references(key: &CompleteObject) -> impl Iterator<Item = Handle> {
-    ancestors(&key.object.meta).map(|it| it.handle).chain([key.first_version()])
+    ancestors(&key.object.meta)
+        .map(|it| it.handle)
+        .chain([key.first_version()])
+        .chain(key.object.linked_key())
 }

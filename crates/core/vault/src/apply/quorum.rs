@@ -14,6 +14,7 @@ use crate::refusal::{failed, prohibited};
 use crate::requests::{QuorumScope, RequestCommand};
 use crate::state::QuorumRecord;
 use crate::trust::TrustChange;
+use crate::whole_key::KeyCommand;
 use crate::{Action, Command, Handle, Object, Outcome, Principal, Refusal, Role, State};
 
 impl State {
@@ -144,6 +145,17 @@ impl State {
                 | RequestCommand::Expire(_) => return None,
             },
             Command::Lifecycle(command) => return self.lifecycle_service(who, command),
+            Command::WholeKey(command) => {
+                return match **command {
+                    KeyCommand::Link { .. } => None,
+                    KeyCommand::Restrict { handle, .. } | KeyCommand::Share { handle, .. } => {
+                        self.management_of(who, handle)
+                    }
+                    KeyCommand::Delete { handle } => {
+                        self.for_owner(who, handle, |object| self.deletion_quorum(object))
+                    }
+                };
+            }
             Command::UseKey { handle, service } => return Some((*service, *handle)),
             // The cases that the guards above leave over.
             Command::ChangePassword { .. }
@@ -466,6 +478,7 @@ impl State {
 fn needs_request(command: &Command) -> bool {
     match command {
         Command::Request(command) => matches!(**command, RequestCommand::SetApprovers { .. }),
+        Command::WholeKey(command) => matches!(**command, KeyCommand::Delete { .. }),
         command => matches!(command, Command::DestroyObject { .. }),
     }
 }

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 
 use super::{Reply, bad};
 use crate::attributes;
-use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX, SIGNER_KEY_BYTES_MAX, VERSIONS_MAX};
+use crate::level::LINKS_KEY_PARTS;
+use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX, SIGNER_KEY_BYTES_MAX};
 use crate::refusal::{failed, prohibited};
-use crate::rules::{KeyVersion, Rules};
+use crate::rules::{KeyPolicy, KeyVersion, Rules};
 use crate::{
-    Action, AttributeFlags, Handle, KeyPermissions, NewObject, Outcome, PasswordVerifier, Phase,
-    Principal, Refusal, Role, Signer, State, User, UserId,
+    Action, AttributeFlags, CompleteObject, Handle, KeyPermissions, NewObject, Outcome,
+    PasswordVerifier, Phase, Principal, Refusal, Role, Signer, State, User, UserId,
 };
 
 impl State {
@@ -29,7 +30,10 @@ impl State {
         self.insert_new(handle, object);
         self.note_replica(handle);
         self.put_access(handle, access);
-        self.begin_rules(handle, rules);
+        self.begin_rules(
+            handle,
+            Rules { key_policy: KeyPolicy::default(), key_created_ms: None, ..rules },
+        );
         Ok(Outcome::Created(vec![handle]))
     }
 
@@ -48,7 +52,8 @@ impl State {
         for (object, access, rules) in &mut versions {
             self.check_replica(who, object, access, &Rules { version: None, ..rules.clone() })?;
             kinds.insert((object.owner, object.meta.class));
-            if !ids.insert(object.id) || rules.version.is_none_or(|it| it.number > 2 * VERSIONS_MAX)
+            if !ids.insert(object.id)
+                || rules.version.is_none_or(|it| it.number > self.version_number_max())
             {
                 return Err(bad("the replicated versions are malformed"));
             }
@@ -68,20 +73,33 @@ impl State {
             // It was replicated alone, without its number.
             let version = Some(KeyVersion {
                 first,
-                number: number.clamp(1, 2 * VERSIONS_MAX),
+                number: number.clamp(1, self.version_number_max()),
                 replaced: false,
             });
             self.put_rules(key, Rules { version, ..self.rules(key).cloned().unwrap_or_default() });
         }
         let mut numbered = Vec::with_capacity(versions.len());
         for (handle, (object, access, mut rules)) in (start.0..).map(Handle).zip(versions) {
+            rules.version.iter_mut().for_each(|version| version.first = first);
             self.insert_new(handle, object);
             self.note_replica(handle);
             self.put_access(handle, access);
             if rules.policy.is_limited() {
                 self.open_ledger(handle);
             }
-            rules.version.iter_mut().for_each(|version| version.first = first);
+            rules.key_created_ms = None;
+            if self.level() < LINKS_KEY_PARTS {
+                // An older HSM does not see this field, and all must reach the same state.
+                rules.key_policy = KeyPolicy::default();
+            } else if existing.is_some()
+                && let Some(object) = self.stored_complete(handle)
+            {
+                let mut arrival = CompleteObject { rules, ..object };
+                self.bind_arrival(&mut arrival);
+                self.put_object(arrival.object);
+                self.put_access(handle, arrival.access);
+                rules = arrival.rules;
+            }
             self.key_events.changed.push(handle);
             numbered.push((handle, rules));
         }
@@ -90,6 +108,16 @@ impl State {
             .version_numbers(first)
             .map(|(_, key)| key)
             .find(|key| self.is_newest_version(*key));
+        if let Some(newest) =
+            named.filter(|it| self.level() >= LINKS_KEY_PARTS && existing.is_some() && *it >= start)
+        {
+            let policy = self.rules(newest).map(Rules::key_wide_policy).unwrap_or_default();
+            for version in Vec::from_iter(self.stored_versions(first)) {
+                // A replica must not loosen what was set here.
+                let own = self.stored_rules(version).map(|it| it.key_policy.intersection(&policy));
+                self.set_key_policy(vec![version], &own.unwrap_or_default());
+            }
+        }
         Ok(Outcome::Created(vec![named.unwrap_or(Handle(next.0 - 1))]))
     }
 
@@ -97,7 +125,7 @@ impl State {
     fn check_replica(
         &self,
         who: &Principal,
-        NewObject { owner, meta, blob, id: _ }: &mut NewObject,
+        NewObject { owner, meta, blob, id: _, public_key: _ }: &mut NewObject,
         access: &KeyPermissions,
         rules: &Rules,
     ) -> Result<(), Refusal> {

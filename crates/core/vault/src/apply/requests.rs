@@ -15,6 +15,7 @@ use crate::quorum::Service;
 use crate::refusal::{failed, prohibited};
 use crate::requests::{self, QuorumRequest, QuorumScope, RequestCommand, RequestTerms};
 use crate::state::QuorumRecord;
+use crate::whole_key::KeyCommand;
 use crate::{
     Action, Command, Handle, NamedApprovers, Outcome, Principal, Refusal, Role, State, User, UserId,
 };
@@ -274,6 +275,11 @@ impl State {
                 self.check_user_deletion(who, name, *role).map(drop)
             }
             Command::ShareObject { name, role, .. } => self.named(name, *role).map(drop),
+            Command::WholeKey(command) => match &**command {
+                KeyCommand::Share { name, role, .. } => self.named(name, *role).map(drop),
+                KeyCommand::Delete { handle } => self.plan_key_deletion(who, *handle).map(drop),
+                KeyCommand::Link { .. } | KeyCommand::Restrict { .. } => Ok(()),
+            },
             Command::SetQuorumValue { service, value } => {
                 self.plan_quorum_value(who, *service, *value).map(drop)
             }

@@ -1,19 +1,12 @@
-//! Applies key rules, rotations and leases.
-
-use std::collections::BTreeSet;
-
-use cryptoki_sys::CKO_PUBLIC_KEY;
+//! Applies key rules and leases.
 
 use super::{Reply, bad};
-use crate::attributes;
 use crate::codec::{self, RecordKey};
-use crate::level::KEEPS_PERMANENT_USE_COUNT;
-use crate::limits::{LEASES_MAX, VERSIONS_MAX};
-use crate::refusal::{failed, prohibited};
-use crate::rules::{KeyPolicy, KeyVersion, Rules, RulesChange, UseLease, UseLedger, is_key};
-use crate::{
-    AttributeFlags, Handle, LogIndex, NewObject, Object, Outcome, Principal, Refusal, State,
-};
+use crate::level::{KEEPS_PERMANENT_USE_COUNT, LINKS_KEY_PARTS};
+use crate::limits::LEASES_MAX;
+use crate::refusal::prohibited;
+use crate::rules::{KeyPolicy, Rules, RulesChange, UseLease, UseLedger, is_key};
+use crate::{AttributeFlags, Handle, LogIndex, Object, Outcome, Principal, Refusal, State};
 
 impl State {
     pub(super) fn set_rules(
@@ -31,11 +24,22 @@ impl State {
         }
         let old = self.rules(handle).cloned().unwrap_or_default();
         let counts_anew = change.uses_max.is_some() || change.rate.is_some();
+        let is_key_wide = change.is_key_wide()
+            && self.level() >= LINKS_KEY_PARTS
+            && self.is_latest_version(handle);
+        let key_policy = is_key_wide.then(|| {
+            let of_key = Rules { policy: old.key_wide_policy(), ..Rules::default() };
+            of_key.changed(change.clone(), 0).policy.key_wide()
+        });
+        let others = if is_key_wide { self.bound_versions(handle)? } else { Vec::new() };
+        let bound = Vec::from_iter(others.iter().map(|it| it.handle).chain([handle]));
+        let sets_schedule = change.rotate_every_s.is_some_and(|every_s| every_s != 0);
         let new = old.changed(change, self.progress.time_ms);
         if let Some(what) = new.over_limit() {
             return Err(bad(what));
         }
-        if has_permanent_policy(object) && new.policy != old.policy {
+        let changes_key_policy = key_policy.as_ref().is_some_and(|it| *it != old.key_wide_policy());
+        if has_permanent_policy(object) && (new.policy != old.policy || changes_key_policy) {
             return Err(prohibited(format!(
                 "cannot change the policy of key {handle:#x}: CKA_MODIFIABLE is false or CKA_TRUSTED is true"
             )));
@@ -43,7 +47,9 @@ impl State {
         if counts_anew && self.level() >= KEEPS_PERMANENT_USE_COUNT {
             self.check_count_may_restart(handle)?;
         }
-        if new.rotate_every_s != 0 && old.rotate_every_s != new.rotate_every_s {
+        if sets_schedule && self.level() >= LINKS_KEY_PARTS {
+            self.check_rotatable(object, &self.current_halves(object))?;
+        } else if new.rotate_every_s != 0 && old.rotate_every_s != new.rotate_every_s {
             self.may_rotate(object)?;
         }
         let limited = new.policy.is_limited();
@@ -52,6 +58,9 @@ impl State {
             self.remove_ledger(handle);
         } else if counts_anew {
             self.open_ledger(handle);
+        }
+        if let Some(policy) = key_policy {
+            self.set_key_policy(bound, &policy);
         }
         Ok(Outcome::Done)
     }
@@ -66,120 +75,6 @@ impl State {
                 "cannot reset the use limit of key {handle:#x}: CKA_MODIFIABLE is false or CKA_TRUSTED is true. Use a new key"
             )));
         }
-        Ok(())
-    }
-
-    /// Whether a key can have a new version at all.
-    fn may_rotate(&self, object: &Object) -> Result<(), Refusal> {
-        if !is_key(&object.meta) || object.meta.class == CKO_PUBLIC_KEY {
-            return Err(bad(
-                "only secret and private keys can be rotated: for a pair, name the private key",
-            ));
-        }
-        if object.meta.key_type == Some(attributes::bip32::CKK_BIP32) {
-            return Err(bad("cannot rotate a wallet's key: derive the next index instead"));
-        }
-        if object.meta.flags.contains(AttributeFlags::TRUSTED) {
-            return Err(prohibited(
-                "cannot rotate a trusted key: create a new one, and have an admin mark it as trusted",
-            ));
-        }
-        if self.is_replaced(object) {
-            return Err(failed("the key has a newer version: rotate that one instead"));
-        }
-        Ok(())
-    }
-
-    /// Puts new keys in the place of old ones, under their names: a secret key, or both halves of a
-    /// pair, the private one first.
-    pub(super) fn rotate_keys(&mut self, who: &Principal, keys: Vec<(Handle, NewObject)>) -> Reply {
-        self.check_rotation(who, &keys)?;
-        self.has_room_for(keys.iter().map(|(_, key)| &key.meta))?;
-        let next = self.handle_after(keys.len())?;
-        let first = std::mem::replace(&mut self.progress.next_handle, next);
-        let mut made = Vec::with_capacity(keys.len());
-        for (handle, (old, key)) in (first.0..).map(Handle).zip(keys) {
-            self.insert_new(handle, key);
-            if let Some(access) = self.access(old).cloned() {
-                self.put_access(handle, access);
-            }
-            self.succeed(old, handle);
-            made.push(handle);
-        }
-        Ok(Outcome::Created(made))
-    }
-
-    /// Moves the old version's settings and name to the new one.
-    fn succeed(&mut self, old: Handle, new: Handle) {
-        let mut before = self.rules(old).cloned().unwrap_or_default();
-        let version =
-            before.version.unwrap_or(KeyVersion { first: old, number: 1, replaced: false });
-        let mut rules = before.clone();
-        rules.version = Some(KeyVersion { number: self.next_version(version.first), ..version });
-        // The expiry date does not carry over.
-        rules.policy.expires_ms = 0;
-        rules.schedule(before.rotate_every_s, self.progress.time_ms);
-        before.schedule(0, 0);
-        before.version = Some(KeyVersion { replaced: true, ..version });
-        self.put_rules(old, before);
-        self.begin_rules(new, rules);
-    }
-
-    fn check_rotation(&self, who: &Principal, keys: &[(Handle, NewObject)]) -> Result<(), Refusal> {
-        self.in_phase(crate::Phase::Active)?;
-        let Some(((first, _), others)) = keys.split_first() else {
-            return Err(bad("the request names no key to rotate"));
-        };
-        let object = self.object(*first).ok_or_else(Refusal::no_such_object)?;
-        if *who == Principal::System {
-            let due_ms = self.rules(*first).map_or(0, |rules| rules.rotate_at_ms);
-            if due_ms == 0 || due_ms > self.progress.time_ms {
-                return Err(prohibited(format!("key {first:#x} is not due for rotation")));
-            }
-        }
-        self.may_rotate(object)?;
-        let is_public = |(handle, _): &(Handle, NewObject)| {
-            let other = self.object(*handle);
-            other.is_some_and(|other| {
-                other.meta.class == CKO_PUBLIC_KEY
-                    && other.meta.check_value == object.meta.check_value
-                    && other.owner == object.owner
-            })
-        };
-        if others.len() > 1 || !others.iter().all(is_public) {
-            return Err(bad("only a private key's own public key can be rotated with it"));
-        }
-        let mut ids = BTreeSet::new();
-        for (old, new) in keys {
-            let old = self.object(*old).ok_or_else(Refusal::no_such_object)?;
-            if *who != Principal::System {
-                self.owns(who, old)?;
-            }
-            self.check_successor(old, new)?;
-            if !ids.insert(new.id) {
-                return Err(bad("two of the new objects have the same id"));
-            }
-        }
-        Ok(())
-    }
-
-    fn check_successor(&self, old: &Object, new: &NewObject) -> Result<(), Refusal> {
-        if self.is_replaced(old) || self.version(old.handle) >= VERSIONS_MAX {
-            return Err(failed(
-                "cannot rotate the key: it has a newer version, or already 1,000 versions",
-            ));
-        }
-        let generated_by = new.meta.generated_by;
-        let mut expected = attributes::successor(&old.meta, generated_by);
-        expected.check_value = new.meta.check_value;
-        if new.meta != expected || generated_by.is_none() {
-            return Err(bad("the key's new version must have the same attributes as the old one"));
-        }
-        attributes::check_new(&new.meta, self.personality())?;
-        if new.owner != old.owner {
-            return Err(bad("the key's new version must have the same owner as the old one"));
-        }
-        super::check_blob(&new.blob)?;
         Ok(())
     }
 
@@ -278,7 +173,7 @@ impl State {
     }
 }
 
-fn has_permanent_policy(object: &Object) -> bool {
+pub(super) fn has_permanent_policy(object: &Object) -> bool {
     let flags = object.meta.flags;
     flags.contains(AttributeFlags::TRUSTED) || !flags.contains(AttributeFlags::MODIFIABLE)
 }

@@ -60,13 +60,13 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn share_object(
-        &mut self,
+    /// Checks that `who` may change whether a key is shared with a user, and returns that user.
+    pub(super) fn check_share(
+        &self,
         who: &Principal,
         handle: Handle,
         (name, role): (&str, Role),
-        share: bool,
-    ) -> Reply {
+    ) -> Result<UserId, Refusal> {
         self.require_cloudhsm()?;
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.owns(who, object)?;
@@ -82,7 +82,23 @@ impl State {
         if user.id == object.owner {
             return Err(bad(format!("key {handle:#x} is owned by {name}: name another user")));
         }
-        let id = user.id;
+        Ok(user.id)
+    }
+
+    pub(super) fn share_object(
+        &mut self,
+        who: &Principal,
+        handle: Handle,
+        (name, role): (&str, Role),
+        share: bool,
+    ) -> Reply {
+        let id = self.check_share(who, handle, (name, role))?;
+        if !share {
+            let others = Vec::from_iter(self.bound_versions(handle)?.iter().map(|it| it.handle));
+            if !others.is_empty() {
+                return self.unshare_all((handle, others), (id, name));
+            }
+        }
         let mut access = self.access(handle).cloned().unwrap_or_default();
         if share {
             self.check_enabled(handle, CKR_ACTION_PROHIBITED)?;

@@ -6,13 +6,16 @@ use super::deletion::refuse_duplicate;
 use super::{Reply, bad};
 use crate::ancestry::ancestors;
 use crate::guard::{AttackGuard, is_enforced};
+use crate::level::LINKS_KEY_PARTS;
 use crate::lifecycle::{LifecycleCommand, NewOwner};
 use crate::quorum::{self, Service};
 use crate::refusal::prohibited;
 use crate::rules::is_key;
+use crate::state::is_public_part;
+use crate::whole_key::LinkState;
 use crate::{
-    Action, Command, Handle, KeyPermissions, Object, Outcome, Principal, Refusal, Role, State,
-    UserId,
+    Action, Command, CompleteObject, Handle, KeyPermissions, Object, Outcome, Principal, Refusal,
+    Role, State, UserId,
 };
 
 /// A transfer that has passed all checks.
@@ -66,9 +69,27 @@ impl State {
             }
             _ => return Err(bad("name one key, or the two halves of a pair")),
         };
+        if self.level() >= LINKS_KEY_PARTS {
+            named.iter().try_for_each(|it| self.check_linked(it))?;
+            self.check_names_private_key(&named)?;
+        }
         let keys = self.keys_moving_with(handles);
         self.check_no_part_deleted(&keys, from)?;
         self.check_transfer(keys, from, to)
+    }
+
+    /// A half does not move alone, and naming it must not give the private key away.
+    fn check_names_private_key(&self, named: &[&Object]) -> Result<(), Refusal> {
+        let half = named.first().filter(|it| is_public_part(it));
+        let parts = half.map(|it| self.key_parts(self.key_of(it.handle))).unwrap_or_default();
+        match parts.into_iter().rfind(|it| !is_public_part(it)) {
+            None => Ok(()),
+            Some(private) => Err(bad(format!(
+                "this public key belongs to the private key {:#018x}: transfer that one{}",
+                private.handle.0,
+                if self.object(private.handle).is_some() { "" } else { " after `key undelete`" }
+            ))),
+        }
     }
 
     pub(super) fn transfer_and_delete_user(
@@ -102,7 +123,12 @@ impl State {
         keys: &BTreeSet<Handle>,
         owner: UserId,
     ) -> Result<(), Refusal> {
-        let firsts = BTreeSet::from_iter(keys.iter().map(|key| self.first_version(*key)));
+        // A deleted half moves with its key.
+        let is_linked =
+            |key: &&Handle| self.object(**key).is_some_and(|it| it.linked_key().is_some());
+        let firsts = BTreeSet::from_iter(
+            keys.iter().filter(|it| !is_linked(it)).map(|key| self.first_version(*key)),
+        );
         let mut deleted = self.deleted.owned_by(owner).filter_map(|id| self.deleted.object(id));
         match deleted.find(|it| {
             firsts.contains(&it.first_version())
@@ -193,16 +219,25 @@ impl State {
         self.remove_requests(|it| {
             it.requester == parties[0] && it.terms.scopes.iter().any(|it| keys.contains(&it.key))
         });
-        for handle in keys {
-            let Some(object) = self.object(handle).cloned() else { continue };
-            self.put_object(Object { owner, version: object.version.saturating_add(1), ..object });
-            if let Some(mut access) = self.access(handle).cloned()
-                && access.shared.remove(&owner)
-            {
-                self.put_access(handle, access);
-            }
+        let versions =
+            keys.iter().filter(|it| self.object(**it).is_some_and(|it| !is_public_part(it)));
+        let whole_keys = BTreeSet::from_iter(versions.map(|it| self.key_of(*it)));
+        let deleted = self
+            .deleted
+            .owned_by(parties[0])
+            .filter(|it| self.level() >= LINKS_KEY_PARTS && whole_keys.contains(&self.key_of(*it)));
+        for handle in Vec::from_iter(keys.iter().copied().chain(deleted)) {
+            self.update_stored(handle, |CompleteObject { object, access, .. }| {
+                (object.owner, object.version) = (owner, object.version.saturating_add(1));
+                access.remove_user(owner);
+                // A public key that moves without a private key is no longer a part of it.
+                if object.linked_key().is_some_and(|key| !whole_keys.contains(&key)) {
+                    object.link.iter_mut().for_each(|link| link.state = LinkState::Unlinked);
+                }
+            });
             self.key_events.changed.push(handle);
         }
+        keys.into_iter().for_each(|handle| self.update_links(handle));
         self.change_topology(|topology| topology.transfer_parties.extend(parties));
     }
 

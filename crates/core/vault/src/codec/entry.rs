@@ -245,7 +245,7 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             })
         }
         Command::InsertObject { object, access, rules: key_rules } => {
-            To::InsertObject(rules::insert_to(object, access, key_rules))
+            To::InsertObject(Box::new(rules::insert_to(object, access, key_rules)))
         }
         Command::InsertUser { name, role, verifier, signer } => To::InsertUser(rules::InsertUser {
             user: Some(named(name, *role, Some(verifier))),
@@ -258,6 +258,7 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             let successor = successor.as_ref().map(new_object_to);
             To::RunSchedule(user_records::RunSchedule { record: record.0, successor })
         }
+        Command::WholeKey(command) => To::WholeKey(super::whole_key::command_to(command)),
         Command::Lifecycle(command) => To::Lifecycle(super::lifecycle::command_to(command)),
         Command::ReportUses(report) => To::ReportUses((**report).clone()),
         Command::Request(command) => To::Request(requests::command_to(command)),
@@ -477,7 +478,7 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
             wanted: lease.wanted,
         },
         From::InsertObject(insert) => {
-            let (object, access, rules) = rules::insert_from(insert)?;
+            let (object, access, rules) = rules::insert_from(*insert)?;
             Command::InsertObject { object, access, rules: Box::new(rules) }
         }
         From::InsertUser(insert) => {
@@ -494,6 +495,7 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
             record: Handle(run.record),
             successor: run.successor.map(new_object_from).transpose()?,
         },
+        From::WholeKey(command) => super::whole_key::command_from(command)?.into(),
         From::Lifecycle(command) => super::lifecycle::command_from(command)?.into(),
         From::ReportUses(report) => Command::ReportUses(Box::new(report)),
         From::Request(command) => requests::command_from(command)?.into(),
@@ -550,6 +552,7 @@ pub(super) fn new_object_to(object: &NewObject) -> messages::NewObject {
         owner: object.owner.0,
         meta: Some(meta::to_message(&object.meta)),
         blob: object.blob.clone(),
+        public_key: object.public_key.map(|hash| hash.0.to_vec()),
     }
 }
 
@@ -559,6 +562,7 @@ pub(super) fn new_object_from(message: messages::NewObject) -> Result<NewObject,
         owner: UserId(message.owner),
         meta: meta::from_message(message.meta.ok_or(Error::Malformed)?)?,
         blob: message.blob,
+        public_key: message.public_key.map(super::whole_key::hash_from).transpose()?,
     })
 }
 

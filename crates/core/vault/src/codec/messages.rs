@@ -24,7 +24,7 @@ pub(super) struct Entry {
     pub(super) login: u64,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222, 223, 224, 225, 226, 230, 231, 232, 233, 234, 235"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222, 223, 224, 225, 226, 230, 231, 232, 233, 234, 235, 240"
     )]
     pub(super) command: Option<Command>,
 }
@@ -133,7 +133,7 @@ pub(super) enum Command {
     #[prost(message, tag = "112")]
     LeaseUses(super::rules::LeaseUses),
     #[prost(message, tag = "113")]
-    InsertObject(super::rules::InsertObject),
+    InsertObject(Box<super::rules::InsertObject>),
     #[prost(message, tag = "114")]
     InsertUser(super::rules::InsertUser),
     #[prost(message, tag = "130")]
@@ -170,6 +170,8 @@ pub(super) enum Command {
     Requested(super::requests::RequestedCommand),
     #[prost(message, tag = "235")]
     ReportUses(crate::last_use::UseReport),
+    #[prost(message, tag = "240")]
+    WholeKey(super::whole_key::KeyCommandMessage),
     #[prost(message, tag = "210")]
     RotatePassword(RotatePassword),
     #[prost(message, tag = "211")]
@@ -327,6 +329,8 @@ pub(super) struct NewObject {
     pub(super) meta: Option<MetadataMessage>,
     #[prost(bytes = "vec", tag = "4")]
     pub(super) blob: Vec<u8>,
+    #[prost(bytes = "vec", optional, tag = "5")]
+    pub(super) public_key: Option<Vec<u8>>,
 }
 
 #[derive(PartialEq, Message)]
@@ -552,6 +556,8 @@ pub(super) struct Object {
     pub(super) meta: Option<MetadataMessage>,
     #[prost(uint64, tag = "5")]
     pub(super) created_ms: u64,
+    #[prost(message, optional, tag = "6")]
+    pub(super) link: Option<super::whole_key::LinkMessage>,
 }
 
 #[derive(PartialEq, Message)]

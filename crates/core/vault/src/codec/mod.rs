@@ -59,6 +59,7 @@ mod security_domain;
 #[cfg(test)]
 mod tests;
 mod user_records;
+mod whole_key;
 
 pub use entry::{decode_entry, encode_entry};
 pub use lifecycle::{decode_object_set, encode_object_set};

@@ -287,6 +287,7 @@ pub(crate) fn encode_object(object: &Object) -> Vec<u8> {
         owner: object.owner.0,
         version: object.version,
         created_ms: object.created_ms,
+        link: object.link.map(super::whole_key::link_to),
         meta: Some(meta::to_message(&object.meta)),
     })
 }
@@ -403,6 +404,7 @@ pub(super) fn object_from(handle: Handle, value: &[u8]) -> Result<Object, Error>
         owner: UserId(message.owner),
         version: message.version,
         created_ms: message.created_ms,
+        link: message.link.map(super::whole_key::link_from).transpose()?,
         meta: meta::from_checked_message(message.meta.ok_or(Error::Malformed)?)?,
     })
 }

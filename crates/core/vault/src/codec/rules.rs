@@ -130,6 +130,22 @@ struct RulesMessage {
     rotate_every_s: u64,
     #[prost(uint64, tag = "11")]
     rotate_at_ms: u64,
+    #[prost(message, optional, tag = "12")]
+    key_policy: Option<KeyPolicyMessage>,
+    #[prost(uint64, optional, tag = "13")]
+    key_created_ms: Option<u64>,
+}
+
+#[derive(PartialEq, Message)]
+struct KeyPolicyMessage {
+    #[prost(uint64, repeated, tag = "1")]
+    mechanisms: Vec<u64>,
+    #[prost(uint64, tag = "2")]
+    not_before_ms: u64,
+    #[prost(uint64, tag = "3")]
+    not_after_ms: u64,
+    #[prost(message, optional, tag = "4")]
+    networks: Option<NetworksMessage>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -301,7 +317,15 @@ fn rules_to(rules: &Rules) -> RulesMessage {
         number,
         replaced,
     });
+    let key_policy = Some(&rules.key_policy).filter(|it| **it != KeyPolicy::default());
     RulesMessage {
+        key_policy: key_policy.map(|it| KeyPolicyMessage {
+            mechanisms: it.mechanisms.iter().copied().collect(),
+            not_before_ms: it.not_before_ms,
+            not_after_ms: it.not_after_ms,
+            networks: Some(networks_to(&it.networks)),
+        }),
+        key_created_ms: rules.key_created_ms,
         mechanisms: mechanisms.iter().copied().collect(),
         not_before_ms: *not_before_ms,
         not_after_ms: *not_after_ms,
@@ -332,8 +356,16 @@ fn rules_from_message(message: RulesMessage) -> Result<Rules, Error> {
         number: version.number,
         replaced: version.replaced,
     });
-    let (rotate_every_s, rotate_at_ms) = (message.rotate_every_s, message.rotate_at_ms);
-    Ok(Rules { policy, tags: message.tags, version, rotate_every_s, rotate_at_ms })
+    let of_key = message.key_policy.unwrap_or_default();
+    let key_policy = KeyPolicy {
+        mechanisms: of_key.mechanisms.into_iter().collect(),
+        not_before_ms: of_key.not_before_ms,
+        not_after_ms: of_key.not_after_ms,
+        networks: networks_from(of_key.networks.unwrap_or_default())?,
+        ..KeyPolicy::default()
+    };
+    let RulesMessage { tags, rotate_every_s, rotate_at_ms, key_created_ms, .. } = message;
+    Ok(Rules { policy, key_policy, key_created_ms, tags, version, rotate_every_s, rotate_at_ms })
 }
 
 pub(crate) fn encode_ledger(ledger: &UseLedger) -> Vec<u8> {

@@ -3,10 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
+use super::objects::{AttributeIndex, group_key, group_members};
 use crate::clock::ClusterTime;
 use crate::deletion::{DeletedKey, DeletedUser};
-use crate::limits::{DELETED_BYTES_PER_OWNER_MAX, DELETED_KEYS_PER_OWNER_MAX};
+use crate::limits::{DELETED_BYTES_PER_OWNER_MAX, DELETED_KEYS_PER_OWNER_MAX, RECORD_BYTES_MAX};
+use crate::whole_key::LinkGroup;
 use crate::{CompleteObject, Handle, Object, Principal, Role, State, UserId};
+
+/// What a link adds to the record of an object.
+const LINK_BYTES_MAX: usize = 48;
 
 #[derive(Default)]
 pub(crate) struct DeletedTable {
@@ -14,6 +19,9 @@ pub(crate) struct DeletedTable {
     keys: BTreeMap<Handle, (DeletedKey, usize)>,
     /// For each object and record of a deleted key: that key's id.
     parts: BTreeMap<Handle, Handle>,
+    groups: AttributeIndex,
+    /// Each object's first version, and its own handle.
+    versions: BTreeSet<(Handle, Handle)>,
     by_owner: BTreeMap<UserId, OwnerIndex>,
     by_running_deadline_ms: BTreeSet<(u64, Handle)>,
     pub(crate) users: BTreeMap<UserId, DeletedUser>,
@@ -41,6 +49,15 @@ impl DeletedTable {
 
     pub(crate) fn object(&self, handle: Handle) -> Option<&CompleteObject> {
         self.holder(handle)?.set.objects.iter().find(|it| it.object.handle == handle)
+    }
+
+    pub(crate) fn group(&self, group: LinkGroup) -> impl DoubleEndedIterator<Item = &Object> {
+        group_members(&self.groups, group, |handle| self.object(handle).map(|it| &it.object))
+    }
+
+    /// The objects whose first version is `first`, by rising handle.
+    pub(crate) fn versions(&self, first: Handle) -> impl Iterator<Item = Handle> {
+        self.versions.range((first, Handle(0))..=(first, Handle(u64::MAX))).map(|(_, it)| *it)
     }
 
     pub(crate) fn highest_handle(&self) -> Option<Handle> {
@@ -82,7 +99,14 @@ impl DeletedTable {
     pub(crate) fn put(&mut self, key: DeletedKey, bytes: usize) {
         let id = key.id;
         self.remove(id);
+        // Otherwise linking would try for ever to store them.
+        let has_room_for_links = bytes + LINK_BYTES_MAX * key.set.objects.len() <= RECORD_BYTES_MAX;
         self.parts.extend(key.set.handles().map(|part| (part, id)));
+        for it @ CompleteObject { object, .. } in &key.set.objects {
+            let groups = object.link_groups().filter(|_| has_room_for_links);
+            self.groups.extend(groups.map(|group| (group_key(group), object.handle)));
+            self.versions.insert((it.first_version(), object.handle));
+        }
         let owner = self.by_owner.entry(key.owner).or_default();
         owner.by_lifetime_ms.insert((key.lifetime_ms, id));
         owner.bytes += bytes;
@@ -93,6 +117,12 @@ impl DeletedTable {
     pub(crate) fn remove(&mut self, id: Handle) -> Option<DeletedKey> {
         let (key, bytes) = self.keys.remove(&id)?;
         key.set.handles().for_each(|part| _ = self.parts.remove(&part));
+        for it @ CompleteObject { object, .. } in &key.set.objects {
+            object
+                .link_groups()
+                .for_each(|group| _ = self.groups.remove(&(group_key(group), object.handle)));
+            self.versions.remove(&(it.first_version(), object.handle));
+        }
         if let Some(owner) = self.by_owner.get_mut(&key.owner) {
             owner.by_lifetime_ms.remove(&(key.lifetime_ms, id));
             owner.bytes -= bytes;

@@ -15,6 +15,7 @@ mod requests;
 mod rules;
 mod user_records;
 mod users;
+mod whole_key;
 
 pub(crate) use audit::AuditState;
 pub(crate) use deleted::DeletedTable;
@@ -27,6 +28,7 @@ pub use requests::QuorumTally;
 pub(crate) use rules::RuleTable;
 pub(crate) use user_records::UserRecords;
 pub(crate) use users::UserTable;
+pub(crate) use whole_key::{OutdatedKeys, is_public_part};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -106,6 +108,7 @@ pub struct State {
     pub(crate) rule_table: RuleTable,
     pub(crate) user_records: UserRecords,
     pub(crate) deleted: DeletedTable,
+    pub(crate) outdated: OutdatedKeys,
     pub(crate) last_uses: crate::last_use::LastUseTable,
     /// `None` until a trust anchor was registered.
     pub(crate) mtls: Option<MtlsRecord>,

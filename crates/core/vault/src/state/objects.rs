@@ -12,7 +12,8 @@ use cryptoki_sys::{CKA_CLASS, CKA_ID, CKA_KEY_TYPE, CKA_LABEL, CKA_UNIQUE_ID};
 
 use crate::ancestry::{Ancestor, ancestors, wallet_check_value};
 use crate::attributes::{self, Attribute};
-use crate::{Handle, Object, ObjectMetadata, UserId};
+use crate::whole_key::LinkGroup;
+use crate::{Handle, Object, UserId};
 
 /// The indexed attributes.
 const INDEXED: [u64; 4] = [CKA_CLASS, CKA_KEY_TYPE, CKA_LABEL, CKA_ID];
@@ -41,7 +42,7 @@ pub(crate) struct ObjectTable {
 /// Under one hash the handles rise, so that a search goes on from a handle without a sort, and several
 /// attributes are searched by at once. The hash never leaves the process, and a collision costs a
 /// comparison.
-type AttributeIndex = BTreeSet<(u64, Handle)>;
+pub(super) type AttributeIndex = BTreeSet<(u64, Handle)>;
 
 /// A search's next step.
 #[derive(Clone, Copy)]
@@ -88,7 +89,7 @@ impl ObjectTable {
     /// Puts an object, over an older record of the same handle.
     pub(crate) fn put(&mut self, object: Object) {
         self.remove(object.handle);
-        self.index.extend(keys(&object.meta).map(|key| (key, object.handle)));
+        self.index.extend(keys(&object).map(|key| (key, object.handle)));
         self.add_to_counts(&object);
         self.by_handle.insert(object.handle, Box::new(object));
     }
@@ -98,6 +99,10 @@ impl ObjectTable {
         *self.classes.entry(object.meta.class).or_default() += 1;
         ancestors(&object.meta).for_each(|it| *self.descendants.entry(it).or_default() += 1);
         self.wallet_keys.extend(wallet_check_value(&object.meta).map(|it| (it, object.handle)));
+    }
+
+    pub(crate) fn group(&self, group: LinkGroup) -> impl DoubleEndedIterator<Item = &Object> {
+        group_members(&self.index, group, |handle| self.get(handle))
     }
 
     pub(crate) fn wallet_keys(&self) -> &BTreeSet<([u8; 3], Handle)> {
@@ -126,7 +131,7 @@ impl ObjectTable {
         self.descendants = BTreeMap::new();
         self.wallet_keys = BTreeSet::new();
         for object in &objects {
-            index.extend(keys(&object.meta).map(|key| (key, object.handle)));
+            index.extend(keys(object).map(|key| (key, object.handle)));
             self.add_to_counts(object);
         }
         index.sort_unstable();
@@ -136,7 +141,7 @@ impl ObjectTable {
 
     pub(crate) fn remove(&mut self, handle: Handle) -> Option<Object> {
         let object = *self.by_handle.remove(&handle)?;
-        for key in keys(&object.meta) {
+        for key in keys(&object) {
             self.index.remove(&(key, handle));
         }
         decrement(&mut self.owned, object.owner);
@@ -182,8 +187,28 @@ fn decrement<K: Ord>(counts: &mut BTreeMap<K, usize>, of: K) {
 }
 
 /// The keys of an object in the index.
-fn keys(meta: &ObjectMetadata) -> impl Iterator<Item = u64> {
-    INDEXED.iter().filter_map(|&kind| attributes::known(meta, kind, |value| key(kind, value)))
+fn keys(object: &Object) -> impl Iterator<Item = u64> {
+    let known = |&kind| attributes::known(&object.meta, kind, |value| key(kind, value));
+    INDEXED.iter().filter_map(known).chain(object.link_groups().map(group_key))
+}
+
+pub(super) fn group_key(group: LinkGroup) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    group.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The objects of a group in an index, by rising handle.
+pub(super) fn group_members<'a>(
+    index: &'a AttributeIndex,
+    group: LinkGroup,
+    object: impl Fn(Handle) -> Option<&'a Object>,
+) -> impl DoubleEndedIterator<Item = &'a Object> {
+    let key = group_key(group);
+    let listed = index.range((key, Handle(0))..=(key, Handle(u64::MAX)));
+    listed
+        .filter_map(move |(_, it)| object(*it))
+        .filter(move |it| it.link_groups().any(|it| it == group))
 }
 
 fn key(kind: u64, value: &[u8]) -> u64 {
@@ -267,12 +292,20 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::ObjectId;
     use crate::testing::generate;
+    use crate::{ObjectId, ObjectMetadata};
 
     fn object(handle: u64, meta: ObjectMetadata) -> Object {
         let id = ObjectId([0; 16]);
-        Object { handle: Handle(handle), id, owner: UserId(3), version: 1, created_ms: 0, meta }
+        Object {
+            handle: Handle(handle),
+            id,
+            owner: UserId(3),
+            version: 1,
+            created_ms: 0,
+            link: None,
+            meta,
+        }
     }
 
     /// All that a template wants, by looking at every object.
@@ -339,7 +372,7 @@ mod tests {
             prop_assert!(loaded.iter().eq(objects.iter()));
             prop_assert_eq!(&loaded.index, &objects.index);
             prop_assert_eq!(&loaded.owned, &objects.owned);
-            let entries: usize = objects.iter().map(|object| keys(&object.meta).count()).sum();
+            let entries: usize = objects.iter().map(|object| keys(object).count()).sum();
             prop_assert_eq!(objects.index.len(), entries);
             let found = searched(&objects, &template, Handle(after));
             prop_assert_eq!(found, scanned(&objects, &template, Handle(after)));

@@ -23,6 +23,7 @@ impl State {
     pub fn finish_load(&mut self) -> Result<(), codec::Error> {
         self.objects.loaded();
         self.load_last_change();
+        self.load_outdated_keys();
         self.check_consistency()
     }
 

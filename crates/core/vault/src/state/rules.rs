@@ -112,7 +112,10 @@ impl State {
     }
 
     /// The numbers and handles of a key's live versions, oldest first. The first may never have been rotated.
-    pub(crate) fn version_numbers(&self, first: Handle) -> impl Iterator<Item = (u32, Handle)> {
+    pub(crate) fn version_numbers(
+        &self,
+        first: Handle,
+    ) -> impl DoubleEndedIterator<Item = (u32, Handle)> {
         let is_unnumbered =
             self.object(first).is_some() && self.rules(first).is_none_or(|it| it.version.is_none());
         let numbered = self.rule_table.versions.range((first, 0)..=(first, u32::MAX));
@@ -124,14 +127,12 @@ impl State {
 
     /// A number above those of a key's live versions.
     pub(crate) fn next_version(&self, first: Handle) -> u32 {
-        self.version_numbers(first).last().map_or(1, |(number, _)| number.saturating_add(1))
+        self.version_numbers(first).next_back().map_or(1, |(number, _)| number.saturating_add(1))
     }
 
-    /// The key whose next version has been due for the longest time.
-    #[must_use]
-    pub fn due_rotation(&self, now_ms: u64) -> Option<Handle> {
-        let &(at_ms, handle) = self.rule_table.due.first()?;
-        (at_ms <= now_ms).then_some(handle)
+    /// The keys whose next version is due, the longest overdue first.
+    pub fn due_rotations(&self, now_ms: u64) -> impl Iterator<Item = Handle> {
+        self.rule_table.due.range(..=(now_ms, Handle(u64::MAX))).map(|(_, handle)| *handle)
     }
 
     /// Whether no newer version stands for this key in searches by name.

@@ -406,7 +406,7 @@ fn rescue_changes_no_live_keys_schedule_or_name() {
 
     rescue(&mut here, admin, &there.state, "pay");
     assert_eq!(Vec::from_iter(here.state.other_versions(second)), [first]);
-    assert_eq!(here.state.due_rotation(u64::MAX), None);
+    assert_eq!(here.state.due_rotations(u64::MAX).next(), None);
 }
 
 #[test]

@@ -69,7 +69,7 @@ fn handle() -> impl Strategy<Value = Handle> {
 fn new_object() -> impl Strategy<Value = NewObject> {
     let id = any::<u32>().prop_map(|id| ObjectId(u128::from(id).to_be_bytes()));
     (id, (0..6_u32).prop_map(UserId), meta(), vec(any::<u8>(), 0..4))
-        .prop_map(|(id, owner, meta, blob)| NewObject { id, owner, meta, blob })
+        .prop_map(|(id, owner, meta, blob)| NewObject { public_key: None, id, owner, meta, blob })
 }
 
 /// Metadata, of a sort that exists in most cases.

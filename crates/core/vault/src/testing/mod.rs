@@ -214,7 +214,9 @@ impl TestVault {
         self.objects += 1;
         let id = ObjectId(self.objects.to_be_bytes());
         let owner = self.user_of(actor);
-        Command::CreateObjects { objects: vec![NewObject { id, owner, meta, blob: vec![1] }] }
+        Command::CreateObjects {
+            objects: vec![NewObject { public_key: None, id, owner, meta, blob: vec![1] }],
+        }
     }
 
     /// A new object.

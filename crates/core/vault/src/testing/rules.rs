@@ -27,7 +27,7 @@ fn next(vault: &TestVault, handle: Handle, mark: u8) -> (Handle, NewObject) {
     let mut meta = successor(&object.meta, Some(CKM_AES_KEY_GEN));
     meta.check_value = Some([mark; 3]);
     let id = ObjectId([mark; 16]);
-    (handle, NewObject { id, owner: object.owner, meta, blob: vec![mark] })
+    (handle, NewObject { public_key: None, id, owner: object.owner, meta, blob: vec![mark] })
 }
 
 pub(super) fn rotate(vault: &mut TestVault, actor: Actor, handle: Handle, mark: u8) -> Handle {
@@ -237,15 +237,15 @@ fn what_is_due_is_rotated_once_by_the_system() {
     let keys = vec![next(&vault, handle, 2)];
     let early = vault.apply(Actor::System, Command::RotateKeys { keys: keys.clone() });
     assert_eq!(ckr(early), CKR_ACTION_PROHIBITED);
-    assert_eq!(vault.state.due_rotation(vault.time_ms + 86_399_999), None);
+    assert_eq!(vault.state.due_rotations(vault.time_ms + 86_399_999).next(), None);
     vault.time_ms += 86_400_000;
-    assert_eq!(vault.state.due_rotation(vault.time_ms), Some(handle));
+    assert_eq!(vault.state.due_rotations(vault.time_ms).next(), Some(handle));
     vault.must(Actor::System, Command::RotateKeys { keys });
     let twice = Command::RotateKeys { keys: vec![next(&vault, handle, 3)] };
     assert_ne!(ckr(vault.apply(Actor::System, twice)), CKR_OK);
-    assert_eq!(vault.state.due_rotation(vault.time_ms), None);
+    assert_eq!(vault.state.due_rotations(vault.time_ms).next(), None);
     let new = Handle(handle.0 + 1);
-    assert_eq!(vault.state.due_rotation(vault.time_ms + 86_400_000), Some(new));
+    assert_eq!(vault.state.due_rotations(vault.time_ms + 86_400_000).next(), Some(new));
     vault.check();
 }
 

@@ -156,6 +156,7 @@ impl TestUsers {
         self.nonce += 1;
         let shared = shared.iter().map(|name| self.vault.user_of(self.logins[name])).collect();
         let object = NewObject {
+            public_key: None,
             id: ObjectId([self.nonce; 16]),
             owner: self.vault.user_of(self.actor("alice")),
             meta: aes(Personality::CloudHsm),

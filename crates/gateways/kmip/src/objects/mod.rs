@@ -4,7 +4,7 @@ pub(crate) mod attributes;
 pub(crate) mod formats;
 pub(crate) mod material;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prost::Message;
@@ -25,6 +25,8 @@ use crate::protocol::{Item, Value, tag, ttlv};
 
 /// A transaction changes 16 records: two objects, an index record for each of their names, and `naming/GROUP`.
 const NAMES_MAX: usize = 6;
+/// Lists and audit records have only this much of a name.
+const LISTED_NAME_CHARS_MAX: usize = 256;
 /// Below a record's 64 KiB, so that the server's own attributes always find room.
 const ATTRIBUTE_BYTES_MAX: usize = 48 * 1024;
 /// The number of an object's key in its record. More follow for long secret data, and for an AES key's HMAC.
@@ -62,9 +64,13 @@ impl RecordValue for StoredObject {
     type Derived = Result<ManagedObject>;
 }
 
-/// The record `name/GROUP/HASH/ID`. Its parent is its object. `naming/GROUP` is empty too.
+/// The record `name/GROUP/HASH/ID`. Its parent is its object. `naming/GROUP` is an empty one.
 #[derive(Clone, PartialEq, Message)]
-struct NameEntry {}
+struct NameEntry {
+    /// The HSM lists the object's keys by it. Empty in the records of versions before 0.6.0.
+    #[prost(string, tag = "1")]
+    name: String,
+}
 
 impl RecordValue for NameEntry {
     type Derived = ();
@@ -323,9 +329,13 @@ impl ObjectStore<'_> {
                 object.indexed.iter().flatten().map(|name| entry(name)).collect();
             let after: BTreeSet<String> = object.attributes.names().map(entry).collect();
             let child = RecordContent { parent, ..RecordContent::default() };
-            puts.extend(
-                after.difference(&before).map(|name| NameEntry {}.put(name, child.clone())),
-            );
+            // Unchanged names are written too, which completes the records of older versions.
+            let names =
+                BTreeMap::from_iter(object.attributes.names().map(|name| (entry(name), name)));
+            puts.extend(names.into_iter().map(|(record, name)| {
+                NameEntry { name: name.chars().take(LISTED_NAME_CHARS_MAX).collect() }
+                    .put(&record, child.clone())
+            }));
             deletes.extend(before.difference(&after).cloned());
         }
         self.attempt.write(puts, deletes)
@@ -351,7 +361,7 @@ impl ObjectStore<'_> {
                         quoted(name)
                     );
                 }
-                put = Some(NameEntry {}.put(&record, RecordContent::default()));
+                put = Some(NameEntry::default().put(&record, RecordContent::default()));
             }
         }
         Ok(put)

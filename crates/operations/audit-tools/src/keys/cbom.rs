@@ -51,6 +51,7 @@ impl CbomBuilder {
         }));
         let properties = [
             ("owner", Some(entry.owner.clone())),
+            ("belongs-to", Some(format!("key/{:#018x}", entry.key)).filter(|_| entry.key != 0)),
             ("extractable", Some(row.has("extractable").to_string())),
             ("last-use", optional_time(activity.last.time_ms)),
             ("unused-since", row.unused_since_ms().map(time)),
@@ -62,7 +63,7 @@ impl CbomBuilder {
         json!({
             "type": "cryptographic-asset",
             "bom-ref": format!("key/{}", row.reference()),
-            "name": if entry.label.is_empty() { row.reference() } else { entry.label.clone() },
+            "name": if entry.label.is_empty() { row.key_name() } else { entry.label.clone() },
             "cryptoProperties": { "assetType": "related-crypto-material", "relatedCryptoMaterialProperties": material },
             "properties": Value::from_iter(properties),
         })

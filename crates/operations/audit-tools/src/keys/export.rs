@@ -11,7 +11,7 @@ use super::cbom::CbomBuilder;
 use super::row::{date, optional_time};
 use super::{KeyInventory, KeyRow};
 
-const TABLE_COLUMNS: [&str; 13] = [
+const TABLE_COLUMNS: [&str; 14] = [
     "KEY",
     "LABEL",
     "ALGORITHM",
@@ -25,11 +25,12 @@ const TABLE_COLUMNS: [&str; 13] = [
     "LAST USE",
     "BY",
     "MAY BE IN USE ELSEWHERE",
+    "BELONGS TO",
 ];
 /// A longer cell is printed whole, and shifts the rest of its own line.
 const COLUMN_WIDTH_MAX: usize = 60;
 /// Paths into a key's JSON form. A column's name is its path with `_`.
-const CSV_COLUMNS: [&str; 28] = [
+const CSV_COLUMNS: [&str; 30] = [
     "/key",
     "/label",
     "/aliases",
@@ -58,6 +59,8 @@ const CSV_COLUMNS: [&str; 28] = [
     "/may_be_in_use_elsewhere",
     "/deleted",
     "/kept_until",
+    "/belongs_to/key",
+    "/belongs_to/name",
 ];
 
 /// The form of the output.
@@ -177,7 +180,7 @@ impl<W: Write> KeyWriter<W> {
     }
 }
 
-fn table_cells(row: &KeyRow, now_ms: u64) -> [String; 13] {
+fn table_cells(row: &KeyRow, now_ms: u64) -> [String; 14] {
     let KeyRow { entry, listed, .. } = row;
     let yes_or_no = |holds| if holds { "yes" } else { "no" }.to_owned();
     let version =
@@ -207,6 +210,7 @@ fn table_cells(row: &KeyRow, now_ms: u64) -> [String; 13] {
         row.last_use_text(),
         row.last_user_text(),
         row.elsewhere().unwrap_or_default().to_owned(),
+        if listed.is_ambiguous { "(ambiguous)".to_owned() } else { row.key_name() },
     ];
     cells
         .map(|cell| if cell.is_empty() { "-".to_owned() } else { escape::line(&cell).into_owned() })

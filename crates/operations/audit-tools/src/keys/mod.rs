@@ -12,11 +12,13 @@ mod cbom;
 mod export;
 mod row;
 
+use std::collections::BTreeMap;
+
 use prost::Message as _;
 use strongroom_audit::inventory::KeyEntry;
 use strongroom_audit::json::time;
 use strongroom_client::pkcs11::CKR_ARGUMENTS_BAD;
-use strongroom_client::{Call as _, Client, LastUseReader, UnexpectedReply};
+use strongroom_client::{Call as _, Client, KeyActivity, LastUseReader, UnexpectedReply};
 use strongroom_files::escape;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_wire::message::{ListKeys, UseGap};
@@ -75,26 +77,50 @@ impl<'a> KeyInventory<'a> {
             .collect::<Result<_, _>>()
             .map_err(|_| strongroom_client::Error::from(UnexpectedReply("ListKeys")))?;
         let handles: Vec<_> = entries.iter().map(|entry| entry.handle).collect();
-        let activities = self.last_uses.read(&handles).map_err(explain)?;
+        let activities = match self.request.whole_keys {
+            true => self.last_uses.read_whole_keys(&handles),
+            false => self.last_uses.read(&handles),
+        };
+        let activities = activities.map_err(explain)?;
         let keys = entries.into_iter().zip(page.keys).zip(activities);
         let mut rows = Vec::from_iter(keys.map(|((entry, listed), activity)| KeyRow {
             entry,
             listed,
             activity,
         }));
+        if self.request.whole_keys {
+            rows.iter_mut().for_each(|row| row.listed.created_ms = row.key_created_ms());
+        }
         if self.request.unused_ms > 0 {
-            rows.retain(|row| self.is_unused(row));
+            rows = self.unused(rows)?;
         }
         Ok(Some(rows))
     }
 
-    fn is_unused(&mut self, row: &KeyRow) -> bool {
+    /// The rows of the keys that have had no use of any part.
+    fn unused(&mut self, mut rows: Vec<KeyRow>) -> Result<Vec<KeyRow>> {
+        let is_part = |row: &KeyRow| row.listed.has_other_parts && !self.request.whole_keys;
+        let parts =
+            Vec::from_iter(rows.iter().filter(|row| is_part(row)).map(|row| row.entry.handle));
+        let activities =
+            if parts.is_empty() { Ok(Vec::new()) } else { self.last_uses.read_whole_keys(&parts) };
+        let of_keys = BTreeMap::from_iter(parts.into_iter().zip(activities.map_err(explain)?));
+        rows.retain(|row| {
+            self.is_unused(
+                of_keys.get(&row.entry.handle).unwrap_or(&row.activity),
+                row.key_created_ms(),
+            )
+        });
+        Ok(rows)
+    }
+
+    fn is_unused(&mut self, activity: &KeyActivity, created_ms: u64) -> bool {
         let start_ms = self.period_start_ms();
-        if row.activity.last.time_ms.max(row.listed.created_ms) > start_ms {
+        if activity.last.time_ms.max(created_ms) > start_ms {
             return false;
         }
-        let is_listed =
-            self.allows_gaps || row.unused_since_ms().is_some_and(|since| since <= start_ms);
+        let is_listed = self.allows_gaps
+            || activity.unused_since_ms(created_ms).is_some_and(|since| since <= start_ms);
         self.withheld += u64::from(!is_listed);
         is_listed
     }

@@ -26,6 +26,29 @@ impl KeyRow {
         format!("{:#018x}", self.entry.handle)
     }
 
+    /// When the oldest remaining version of its key was made.
+    #[must_use]
+    pub fn key_created_ms(&self) -> u64 {
+        if self.listed.has_other_parts {
+            self.listed.key_created_ms
+        } else {
+            self.listed.created_ms
+        }
+    }
+
+    /// What people call its whole key. An older HSM gives only a KMS key's aliases.
+    #[must_use]
+    pub fn key_name(&self) -> String {
+        let mut names = self.listed.aliases.iter().map(String::as_str).chain([self.entry.name()]);
+        names
+            .find(|name| !name.trim().is_empty())
+            .map_or_else(|| self.key_reference(), str::to_owned)
+    }
+
+    fn key_reference(&self) -> String {
+        format!("{:#018x}", self.entry.whole_key())
+    }
+
     /// Whether a boolean attribute is true, by its name in `cloudhsm-cli`.
     #[must_use]
     pub fn has(&self, flag: &str) -> bool {
@@ -137,6 +160,7 @@ impl KeyRow {
             "last_use_is_certain": self.is_certain(),
             "unused_since": self.unused_since_ms().map(time),
             "may_be_in_use_elsewhere": self.elsewhere(),
+            "belongs_to": (!listed.is_ambiguous).then(|| json!({ "key": self.key_reference(), "name": self.key_name() })),
         });
         if listed.deleted_ms > 0 {
             key["deleted"] = time(listed.deleted_ms).into();

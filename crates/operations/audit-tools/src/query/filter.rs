@@ -25,6 +25,8 @@ pub struct RecordFilter {
     pub record: Option<u64>,
     /// A key's handle, or a name that [`NameIndex::keys_named`] knows.
     pub key: Option<String>,
+    /// With a handle: other handles that match too.
+    pub key_parts: Vec<u64>,
     /// The acting or affected user's name or number.
     pub user: Option<String>,
     /// The principal, access key or subject that a gateway has claimed.
@@ -65,7 +67,13 @@ impl RecordMatcher {
             bail!("--until must be later than --since: it names the first time that is left out");
         }
         Ok(Self {
-            handles: filter.key.as_deref().and_then(parse_handle).into_iter().collect(),
+            handles: filter
+                .key
+                .as_deref()
+                .and_then(parse_handle)
+                .into_iter()
+                .chain(filter.key_parts.iter().copied())
+                .collect(),
             user_numbers: filter.user.iter().filter_map(|user| user.parse().ok()).collect(),
             times_ms: (filter.since.is_some() || filter.until.is_some()).then_some(times),
             filter,

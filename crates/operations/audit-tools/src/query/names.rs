@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message as _;
 use serde_json::{Map, Value};
 use strongroom_audit::callers::Caller;
-use strongroom_audit::records::{ChangeRecord, PrunedRecord};
+use strongroom_audit::records::{ChangeRecord, KeyPartLink, PrunedRecord};
 use strongroom_audit::{Record, RecordKind};
 use strongroom_files::escape;
 
@@ -23,8 +23,12 @@ pub struct NameIndex {
     /// Each key's latest label, with its time.
     labels: BTreeMap<u64, (u64, String)>,
     earlier_labels: BTreeSet<(u64, String)>,
-    /// Each alias, and a KMS key that it has named.
+    /// Each KMS alias or KMIP name, and the id of a key that it has named.
     aliases: BTreeSet<(String, String)>,
+    /// Each part's latest link, with its time.
+    links: BTreeMap<u64, (u64, KeyPartLink)>,
+    /// The names that inventories give keys beside their labels.
+    key_names: BTreeSet<(String, u64)>,
     /// All that [`caller_names`] gives.
     callers: BTreeSet<String>,
     principals: BTreeSet<String>,
@@ -61,8 +65,24 @@ impl NameIndex {
         self.add_user(change.target_number, time_ms, change.target_user);
         change.labels.into_iter().for_each(|key| self.add_label(key.handle, time_ms, key.label));
         self.aliases.extend(change.aliases.into_iter().map(|it| (it.alias, it.key_id)));
+        change.links.into_iter().for_each(|link| self.add_link(link, time_ms));
         let Some(page) = change.inventory else { return };
-        page.keys.into_iter().for_each(|key| self.add_label(key.handle, time_ms, key.label));
+        for key in page.keys {
+            if key.key != 0 {
+                self.add_link(
+                    KeyPartLink {
+                        handle: key.handle,
+                        key: key.key,
+                        is_public_half: key.class == "public",
+                    },
+                    time_ms,
+                );
+            }
+            if !key.key_name.is_empty() {
+                self.key_names.insert((key.key_name.clone(), key.whole_key()));
+            }
+            self.add_label(key.handle, time_ms, key.label);
+        }
         for user in page.cluster.into_iter().flat_map(|cluster| cluster.users) {
             self.add_user(user.id, time_ms, user.name);
         }
@@ -75,6 +95,12 @@ impl NameIndex {
         self.user_history.insert((name.to_ascii_lowercase(), number));
         if number > 0 && self.users.get(&number).is_none_or(|(known, _)| *known <= time_ms) {
             self.users.insert(number, (time_ms, name));
+        }
+    }
+
+    fn add_link(&mut self, link: KeyPartLink, time_ms: u64) {
+        if self.links.get(&link.handle).is_none_or(|(known_ms, _)| *known_ms <= time_ms) {
+            self.links.insert(link.handle, (time_ms, link));
         }
     }
 
@@ -104,25 +130,41 @@ impl NameIndex {
         self.user_history.range((name.clone(), 0)..=(name, u32::MAX)).map(|(_, number)| *number)
     }
 
-    /// All keys that have had this label, KMS id, alias or ARN, or KMIP id.
+    /// All parts of the keys that have had this label, certificate's label, KMS id, alias or ARN, or KMIP id or name. A public
+    /// half's own label finds only that half.
     #[must_use]
     pub fn keys_named(&self, name: &str) -> BTreeSet<u64> {
         let resource = name.strip_prefix("arn:").and_then(|arn| arn.splitn(5, ':').nth(4));
         let resource = resource.unwrap_or(name);
         let aliased = self.aliases.iter().filter(|(alias, _)| alias == resource);
-        let mut kms_ids: BTreeSet<_> = aliased.map(|(_, id)| id.as_str()).collect();
-        kms_ids.insert(resource.strip_prefix("key/").unwrap_or(resource));
+        let mut ids: BTreeSet<_> = aliased.map(|(_, id)| id.as_str()).collect();
+        ids.insert(resource.strip_prefix("key/").unwrap_or(resource));
         // The gateways label their keys `kms:ID`, `kms:ID:import` and `kmip/GROUP/ID`.
         let is_named = |label: &str| {
             let kms_id = label.strip_prefix("kms:").and_then(|rest| rest.split(':').next());
             let kmip_id = label.strip_prefix("kmip/").and_then(|rest| rest.split_once('/'));
             label == name
-                || kms_id.is_some_and(|id| kms_ids.contains(id))
-                || kmip_id.is_some_and(|(_, id)| id == name)
+                || kms_id.is_some_and(|id| ids.contains(id))
+                || kmip_id.is_some_and(|(_, id)| ids.contains(id))
         };
         let latest = self.labels.iter().map(|(handle, (_, label))| (handle, label));
         let all = latest.chain(self.earlier_labels.iter().map(|(handle, label)| (handle, label)));
-        all.filter(|(_, label)| is_named(label)).map(|(handle, _)| *handle).collect()
+        let named = BTreeSet::from_iter(
+            all.filter(|(_, label)| is_named(label)).map(|(handle, _)| *handle),
+        );
+        let key_of = |handle: &u64| match self.links.get(handle) {
+            Some((_, link)) => (!link.is_public_half).then_some(link.key),
+            None => Some(*handle),
+        };
+        let of_inventories =
+            self.key_names.iter().filter(|(it, _)| it == resource).map(|(_, key)| *key);
+        let keys = BTreeSet::from_iter(named.iter().filter_map(key_of).chain(of_inventories));
+        let parts = self
+            .links
+            .values()
+            .filter(|(_, link)| keys.contains(&link.key))
+            .map(|(_, link)| link.handle);
+        parts.chain(keys.iter().copied()).chain(named).collect()
     }
 
     pub(super) fn has_key(&self, handle: u64) -> bool {

@@ -296,6 +296,7 @@ fn ages(summary: &LogSummary, inventory: &Inventory) -> ReportSection {
         json!({
             "key": reference(key.handle),
             "label": key.label,
+            "belongs_to": reference(key.whole_key()),
             "created": created.map(|created| time(created.time_ms)),
             "age_in_days": created.map(|created| at.time_ms.saturating_sub(created.time_ms) / DAY_MS),
             "version": key.version,

@@ -228,6 +228,17 @@ impl From<FilterOptions> for RecordFilter {
     fn from(options: FilterOptions) -> Self {
         let FilterOptions { record, key, user, caller, command, kind, since, until, refused } =
             options;
-        Self { record, key, user, caller, command, kind, since, until, refused }
+        Self {
+            record,
+            key,
+            key_parts: Vec::new(),
+            user,
+            caller,
+            command,
+            kind,
+            since,
+            until,
+            refused,
+        }
     }
 }

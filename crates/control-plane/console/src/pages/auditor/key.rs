@@ -28,11 +28,17 @@ pub(super) fn page(
     let handle = parse_reference(reference).ok_or_else(|| PageError::not_found("key"))?;
     let found = find(auditor, handle)?;
     let first_day = (context.now / DAY_SECONDS).saturating_sub(HISTORY_DAYS - 1);
-    let history = auditor.history(handle, first_day, context.began);
+    let has_parts = found.as_ref().is_some_and(|(key, _)| key.listed.has_other_parts);
+    let parts = if has_parts { parts(auditor, handle)? } else { Vec::new() };
+    // The newest version stands for the whole key, as in the list.
+    let is_whole =
+        parts.len() > 1 && found.as_ref().is_some_and(|(key, _)| key.listed.is_main_part);
+    let included = Vec::from_iter(parts.iter().filter(|_| is_whole).map(|it| it.entry.handle));
+    let history = auditor.history((handle, included), first_day, context.began);
     let reference = format!("{handle:#018x}");
     let title = found
         .as_ref()
-        .map_or_else(|| reference.clone(), |(key, _)| escape::line(&keys::name(key)).into_owned());
+        .map_or_else(|| reference.clone(), |(key, _)| escape::line(&key.key_name()).into_owned());
     let query = format!(
         "strongroom audit query --dir {} --key {reference} --since 30d",
         directory(context)?
@@ -43,8 +49,9 @@ pub(super) fn page(
             Some((key, gaps)) => { (warnings(gaps)) (details(key, context.now)) },
             None => (banner(StatusLevel::Neutral, "The cluster has no such key", "It was destroyed, was a session key, or never existed.")),
         }
+        @if parts.len() > 1 { (parts_table(&parts, context.now)) }
         section #uses .stack {
-            h2 { "Uses in the last " (HISTORY_DAYS) " days" }
+            h2 { "Uses " @if is_whole { "of all parts " } "in the last " (HISTORY_DAYS) " days" }
             @match &history {
                 None => (waiting("Reading the audit logs…")),
                 Some(Err(problem)) => (problem_notice(problem)),
@@ -76,6 +83,39 @@ fn find(auditor: &AuditorAccess, handle: u64) -> Result<Option<(KeyRow, Vec<Stri
         }
     }
     Ok(None)
+}
+
+/// The live versions and public halves of an object's key.
+fn parts(auditor: &AuditorAccess, handle: u64) -> Result<Vec<KeyRow>> {
+    let request = ListKeys { parts_of: handle, ..ListKeys::default() };
+    let mut inventory =
+        KeyInventory::open(auditor.client()?, request, false).map_err(|e| failure(auditor, e))?;
+    let mut parts = Vec::new();
+    while let Some(rows) = inventory.next_page().map_err(|e| failure(auditor, e))? {
+        parts.extend(rows);
+    }
+    Ok(parts)
+}
+
+fn parts_table(parts: &[KeyRow], now: u64) -> Markup {
+    let rows = html! {
+        @for part in parts.iter().rev() {
+            tr {
+                th scope="row" { a href={ "/keys/" (part.reference()) } { (part.reference()) } }
+                td { (escape::line(&part.entry.label)) }
+                td { (part.entry.class) " key" }
+                td { (part.entry.version) @if part.entry.replaced { ", replaced" } }
+                td { (part.entry.shared_with.join(", ")) }
+                td { (keys::last_use(part, now)) }
+            }
+        }
+    };
+    html! {
+        section.stack {
+            h2 { "Versions and public keys" }
+            (table("Parts of the key", &["Reference", "Label", "Part", "Version", "Shared with", "Last use"], &rows))
+        }
+    }
 }
 
 fn details(key: &KeyRow, now: u64) -> Markup {

@@ -102,6 +102,9 @@ fn request(context: &RequestContext<'_>) -> Result<ListKeys> {
         expiring_ms: days_ms("expiring")?,
         unused_ms: days_ms("unused")?,
         handle: handle.unwrap_or_default(),
+        whole_keys: query.filled("deleted").is_none(),
+        without_gateway_keys: query.filled("gateways").is_none() && handle.is_none(),
+        parts_of: 0,
     })
 }
 
@@ -117,7 +120,7 @@ fn filters(context: &RequestContext<'_>) -> Markup {
                 (period("Expires within", "expiring"))
                 button.primary { "Search" }
             }
-            div.choices { (checkbox(context, "Not quantum-safe", "quantum-unsafe")) (checkbox(context, "Deleted keys", "deleted")) }
+            div.choices { (checkbox(context, "Not quantum-safe", "quantum-unsafe")) (checkbox(context, "Deleted keys", "deleted")) (checkbox(context, "The gateways' own keys", "gateways")) }
         }
     }
 }
@@ -127,7 +130,7 @@ fn row(key: &KeyRow, now: u64) -> Markup {
     html! {
         tr {
             th scope="row" {
-                a href={ "/keys/" (key.reference()) } { (escape::line(&name(key))) }
+                a href={ "/keys/" (key.reference()) } { (escape::line(&key.key_name())) }
                 small { (entry.class) " key" @if entry.version > 1 || entry.replaced { ", version " (entry.version) } }
             }
             td.short { (entry.algorithm) small { (strength(key)) } }
@@ -145,12 +148,6 @@ fn row(key: &KeyRow, now: u64) -> Markup {
             td { (last_use(key, now)) }
         }
     }
-}
-
-/// What people call a key.
-pub(super) fn name(key: &KeyRow) -> String {
-    let mut names = key.listed.aliases.iter().chain([&key.entry.label]);
-    names.find(|name| !name.trim().is_empty()).cloned().unwrap_or_else(|| key.reference())
 }
 
 pub(super) fn strength(key: &KeyRow) -> Markup {

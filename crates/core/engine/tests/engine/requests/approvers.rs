@@ -2,7 +2,8 @@
 
 use cryptoki_sys::*;
 use strongroom_wire::message::{
-    KeyAccess, Operation, Role, RotateKey, SetDeletionPolicy, UndeleteKeys, UndeleteUser,
+    DeleteKey, KeyAccess, Operation, Role, RotateKey, SetAttributes, SetDeletionPolicy, ShareKey,
+    UndeleteKeys, UndeleteUser,
 };
 
 use super::team::*;
@@ -56,6 +57,41 @@ fn key_that_is_registered_after_the_approval_is_not_named() {
     let id = alice.file_approved(&add);
     ApproverKey::of("another").register(&mut team.login("mallory")).unwrap();
     assert_ne!(alice.file(&add), id);
+}
+
+#[test]
+fn approvers_are_set_after_the_newest_version_is_destroyed() {
+    let team = QuorumFixture::new();
+    let (first, mut alice) = (team.key(named(&["ada", "bob"])), team.login("alice"));
+    team.run("alice", &Operation::RotateKey(RotateKey { handle: first }));
+    team.run("alice", &destroy(alice.find(template(&[]), 9)[0]));
+    team.run("alice", &set_approvers(first, &["ada", "adam"], &[]));
+    let id = alice.file(&cmac(first));
+    assert_eq!(alice.request_info(id).quorums[0].approvers, ["ada", "adam"]);
+}
+
+#[test]
+fn changes_to_all_versions_need_the_quorum_and_say_so() {
+    let team = QuorumFixture::new();
+    let (first, mut alice) = (team.key(named(&["ada", "carol"])), team.login("alice"));
+    team.run("alice", &Operation::RotateKey(RotateKey { handle: first }));
+    let handle = alice.find(template(&[]), 9)[0];
+    let (user, role) = ("bob".to_owned(), Role::CryptoUser.into());
+    for operation in [
+        Operation::ShareKey(ShareKey { handle, user, role, share: true, all_versions: true }),
+        share(handle, "bob", false),
+        Operation::SetAttributes(SetAttributes {
+            handle,
+            template: Some(template(&[(CKA_SIGN, FALSE)])),
+        }),
+        Operation::DeleteKey(DeleteKey { handle }),
+    ] {
+        assert!(alice.call(duplicate(&operation)).is_err());
+        let id = alice.file_approved(&operation);
+        assert!(alice.statement(id).details.concat().contains("ALL versions"));
+        alice.run(&operation).unwrap();
+    }
+    assert_eq!(alice.attribute(first, CKA_LABEL), Err(CKR_OBJECT_HANDLE_INVALID));
 }
 
 #[test]

@@ -275,7 +275,13 @@ pub(crate) fn delete_user(name: &str) -> Operation {
 }
 
 pub(crate) fn share(handle: u64, name: &str, share: bool) -> Operation {
-    Operation::ShareKey(ShareKey { handle, user: name.into(), role: role(name).into(), share })
+    Operation::ShareKey(ShareKey {
+        handle,
+        user: name.into(),
+        role: role(name).into(),
+        share,
+        all_versions: false,
+    })
 }
 
 pub(crate) fn transfer(handle: u64, name: &str) -> Operation {

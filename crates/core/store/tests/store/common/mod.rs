@@ -115,7 +115,7 @@ pub(crate) fn new_object(owner: Owner, label: &str) -> NewObject {
         size_bits: 256,
         ..ObjectMetadata::default()
     };
-    NewObject { id: ObjectId(id), owner: owner.user, meta, blob: blob_of(label) }
+    NewObject { public_key: None, id: ObjectId(id), owner: owner.user, meta, blob: blob_of(label) }
 }
 
 /// A stand-in for the sealed body of an object of this label.

@@ -27,8 +27,13 @@ pub(in crate::apply) fn put(name: &str, parent: &str) -> RecordWrite {
 pub(in crate::apply) fn key(vault: &TestVault, user: Actor, number: u8) -> NewKey {
     let meta =
         aes_with(Personality::CloudHsm, &[(CKA_DESTROYABLE, false), (CKA_MODIFIABLE, false)]);
-    let object =
-        NewObject { id: ObjectId([number; 16]), owner: vault.user_of(user), meta, blob: vec![1] };
+    let object = NewObject {
+        public_key: None,
+        id: ObjectId([number; 16]),
+        owner: vault.user_of(user),
+        meta,
+        blob: vec![1],
+    };
     NewKey { number: number.into(), ends_ms: 0, object }
 }
 
@@ -185,8 +190,11 @@ fn a_schedule_rotates_expires_and_deletes_on_time_and_once() {
             .is_none()
     );
     assert!(run_at(&mut vault, at(1) - 1, id, Some(next.clone())).is_err());
-    let unlike =
-        NewObject { meta: ObjectMetadata { size_bits: 8, ..next.meta.clone() }, ..next.clone() };
+    let unlike = NewObject {
+        public_key: None,
+        meta: ObjectMetadata { size_bits: 8, ..next.meta.clone() },
+        ..next.clone()
+    };
     assert_eq!(run_at(&mut vault, at(1), id, Some(unlike)), Ok(Outcome::Done), "it is put off");
     run_at(&mut vault, at(2), id, Some(next.clone())).unwrap();
     assert!(run_at(&mut vault, at(2), id, Some(next)).is_err());

@@ -5,6 +5,7 @@ final class Ck {
     static final long CKA_CLASS = 0x000;
     static final long CKA_TOKEN = 0x001;
     static final long CKA_PRIVATE = 0x002;
+    static final long CKA_STRONGROOM_VERSION = 0xd3520002L;
     static final long CKA_LABEL = 0x003;
     static final long CKA_UNIQUE_ID = 0x004;
     static final long CKA_VALUE = 0x011;

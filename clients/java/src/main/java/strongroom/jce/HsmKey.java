@@ -65,6 +65,12 @@ public abstract class HsmKey implements Key, Destroyable {
         return Arrays.equals(facts.value(Ck.CKA_PUBLIC_KEY_INFO), publicKey.getEncoded());
     }
 
+    /** Whether this is a later version than the key's first. */
+    final boolean isRotated() {
+        byte[] version = hsm.read(handle(), Ck.CKA_STRONGROOM_VERSION)[0];
+        return version != null && !Arrays.equals(version, new byte[] {1, 0, 0, 0, 0, 0, 0, 0});
+    }
+
     /** Unlike {@link #equals}, this matches a saved key's session number with its permanent one. */
     final boolean isSameKey(Key other) {
         if (equals(other)) {

@@ -76,19 +76,39 @@ public final class HsmKeyStore extends KeyStoreSpi {
         return found;
     }
 
+    /** The private keys of a label, with the versions that a rotation has replaced. */
+    private List<HsmKey> privateVersions(String label) {
+        return find(labelled(label).add(Ck.CKA_CLASS, ObjectClassType.PRIVATE_KEY.number())
+                .add(Ck.CKA_STRONGROOM_VERSION, new byte[0]));
+    }
+
+    /** If the alias has a certificate, this is the version of the key that the certificate is for. */
     @Override
     public Key engineGetKey(String alias, char[] password) throws UnrecoverableKeyException {
         List<HsmKey> found = find(alias, true);
-        if (found.size() > 1) {
-            // The certificate says which is meant.
-            Certificate certificate = certificates.get(alias);
-            found.removeIf(key -> certificate == null || !key.isOf(certificate.getPublicKey()));
-            if (found.size() != 1) {
-                throw new UnrecoverableKeyException("several keys have the label " + alias
-                        + ": narrow the search, with KeyStoreWithAttributes.getKey");
-            }
+        Certificate certificate = certificates.get(alias);
+        if (found.size() == 1 && (certificate == null || found.get(0).isOf(certificate.getPublicKey()))) {
+            return found.get(0);
         }
-        return found.isEmpty() ? null : found.get(0);
+        if (found.isEmpty()) {
+            return null;
+        }
+        List<HsmKey> matching = found.size() > 1 ? new ArrayList<>(found) : new ArrayList<>();
+        matching.removeIf(key -> certificate == null || !key.isOf(certificate.getPublicKey()));
+        if (matching.isEmpty() && certificate != null) {
+            matching = privateVersions(alias);
+            matching.removeIf(key -> !key.isOf(certificate.getPublicKey()));
+        }
+        if (matching.size() == 1) {
+            return matching.get(0);
+        } else if (found.size() > 1) {
+            throw new UnrecoverableKeyException("several keys have the label " + alias
+                    + ": narrow the search, with KeyStoreWithAttributes.getKey");
+        } else if (found.get(0) instanceof PrivateKey && found.get(0).isRotated()) {
+            throw new UnrecoverableKeyException("the key " + alias + " was rotated, and no version that you can use"
+                    + " matches its certificate: store a certificate for the newest version");
+        }
+        return found.get(0);
     }
 
     /**
@@ -211,7 +231,8 @@ public final class HsmKeyStore extends KeyStoreSpi {
         }
         List<HsmKey> there = find(alias, false);
         try {
-            if (!there.isEmpty() && there.stream().noneMatch(found -> found.isSameKey(key))) {
+            if (!there.isEmpty() && there.stream().noneMatch(found -> found.isSameKey(key))
+                    && privateVersions(alias).stream().noneMatch(found -> found.isSameKey(key))) {
                 throw new KeyStoreException("another key already has the label " + alias);
             }
             if (key instanceof HsmKey ours) {

@@ -1,0 +1,7 @@
+//! A key is its versions, public halves and certificates.
+
+mod links;
+mod model;
+mod rights;
+mod rotation;
+mod support;
