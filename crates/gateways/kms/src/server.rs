@@ -116,7 +116,8 @@ impl BoundGateway {
     ///
     /// # Errors
     /// If the system gives no threads.
-    pub fn serve(self, health: HealthCheck, wait: impl FnOnce()) -> std::io::Result<()> {
+    // Not generic: the whole server would be compiled in the calling crate, which is optimised for size.
+    pub fn serve(self, health: HealthCheck, wait: Box<dyn FnOnce() + '_>) -> std::io::Result<()> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .max_blocking_threads(OWN_THREADS_MAX + SHARED_THREADS_MIN)
