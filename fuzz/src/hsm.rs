@@ -261,7 +261,13 @@ fn in_use(mut hsm: Hsm, admin: &str, user: &str) -> Vec<Scene> {
     let password = PASSWORD.to_vec();
     hsm.must(if cloudhsm {
         let (user, role) = (user.to_owned(), Role::CryptoUser.into());
-        Operation::CreateUser(message::CreateUser { user, role, password, key: None })
+        Operation::CreateUser(message::CreateUser {
+            user,
+            role,
+            password,
+            key: None,
+            signing_key: Vec::new(),
+        })
     } else {
         Operation::InitPin(message::InitPin { pin: password })
     });

@@ -169,7 +169,8 @@ pub(super) fn object_set(data: &[u8]) -> bool {
     let plan = cluster.state.plan_rescue(&BACKUP, vec![set]).pop();
     let Some(RescueStatus::Missing(set)) = plan.map(|item| item.status) else { return false };
     let blobs = vec![vec![1]; set.objects.len()];
-    let result = cluster.apply(admin, LifecycleCommand::Rescue { set, blobs }.into());
+    let result =
+        cluster.apply(admin, LifecycleCommand::Rescue { set, blobs, settings: Vec::new() }.into());
     cluster.disk.check(&cluster.state);
     result.is_ok()
 }

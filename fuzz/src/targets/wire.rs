@@ -298,7 +298,11 @@ pub(super) fn operations() -> Vec<Operation> {
             public_key: vec![1; 44],
             signature: vec![2; 64],
         }),
-        Operation::DenyRequest(DenyRequest { id: 1 }),
+        Operation::DenyRequest(DenyRequest {
+            id: 1,
+            public_key: Vec::new(),
+            signature: Vec::new(),
+        }),
         Operation::CancelRequest(CancelRequest { id: 1 }),
         Operation::EnforceRequests(EnforceRequests { enforced: true }),
         Operation::SetApprovers(SetApprovers {

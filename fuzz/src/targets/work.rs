@@ -166,6 +166,7 @@ fn work() -> Vec<Operation> {
         Operation::MfaChallenge(MfaChallenge {
             user: "alice".into(),
             client_public_key: vec![5; 32],
+            is_for_unlock: false,
         }),
         Operation::TrustAnchors(TrustAnchors {}),
         Operation::RegisterTrustAnchor(RegisterTrustAnchor { certificate: "PEM".into() }),
@@ -190,6 +191,11 @@ fn work() -> Vec<Operation> {
         Operation::LastUses(LastUses { handles: vec![1], whole_keys: true }),
         Operation::KeyParts(KeyParts { handle: RSA_PRIVATE }),
         Operation::DeleteKey(DeleteKey { handle: RSA_PRIVATE }),
+        Operation::UnlockByKey(UnlockByKey {
+            user: "admin".to_owned(),
+            challenge: vec![0; 80],
+            signature: vec![1; 64],
+        }),
         Operation::ListDeletedKeys(ListDeletedKeys::default()),
         Operation::UndeleteKeys(UndeleteKeys { ids: vec![AES], allow_duplicates: false }),
         Operation::PurgeKeys(PurgeKeys { ids: vec![AES] }),
@@ -371,6 +377,7 @@ fn with_passwords(personality: Personality) -> Vec<Operation> {
                 role: Role::CryptoUser.into(),
                 password: password(),
                 key: None,
+                signing_key: Vec::new(),
             }),
             Operation::ChangePassword(ChangePassword {
                 user: "alice".into(),
@@ -412,5 +419,10 @@ fn with_passwords(personality: Personality) -> Vec<Operation> {
 }
 
 fn signer() -> SignerKey {
-    SignerKey { public_key: vec![0x30; 294], approval_data: vec![0; 80], signature: vec![1; 256] }
+    SignerKey {
+        public_key: vec![0x30; 294],
+        approval_data: vec![0; 80],
+        signature: vec![1; 256],
+        endorsement: Vec::new(),
+    }
 }

@@ -57,7 +57,13 @@ impl Approver {
         let id = request.id;
         match self.user.client.rng.below(100) {
             0..2 => {
-                let denied = self.user.try_call(&|| Operation::DenyRequest(DenyRequest { id }));
+                let denied = self.user.try_call(&|| {
+                    Operation::DenyRequest(DenyRequest {
+                        id,
+                        public_key: Vec::new(),
+                        signature: Vec::new(),
+                    })
+                });
                 denied.inspect(|called| self.workload.observations().end(id, "denial", called));
             }
             _ if request.missing == 0 || !request.denied_by.is_empty() => {}
@@ -100,6 +106,7 @@ pub(super) fn register_key(mut user: UserClient) -> Ed25519KeyPair {
         public_key: public_key_der(&key),
         signature: key.sign(&token.approval_data).as_ref().to_vec(),
         approval_data: token.approval_data,
+        endorsement: Vec::new(),
     };
     user.require(RequestOptions::default(), &|| {
         Operation::RegisterQuorumKey(RegisterQuorumKey { key: Some(proof.clone()) })

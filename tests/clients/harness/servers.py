@@ -59,8 +59,8 @@ def killed_at(text, *arguments):
     assert ran.returncode == -signal.SIGKILL, (text, arguments, ran.stdout, ran.stderr)
 
 
-def status(directory):
-    return json.loads(attempt("status", "--json", "--dir", directory).stdout)
+def status(directory, *options):
+    return json.loads(attempt("status", "--json", "--dir", directory, *options).stdout)
 
 
 def problems(directory, kind):

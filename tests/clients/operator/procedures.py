@@ -12,7 +12,7 @@ from harness.servers import STRONGROOM
 from report import ENFORCED, log, require
 
 # The highest level of the log that a procedure needs.
-REQUIRED_LEVEL = 4
+REQUIRED_LEVEL = 5
 
 
 def runs(*commands):

@@ -69,7 +69,7 @@ def turn_tokens_off_and_on(cluster, terminal, random):
 
     approvers, token = add_approvers(terminal, 2), f"{terminal.name}.token"
     set_value = "quorum token-sign set-quorum-value --service"
-    for service in ["user", "quorum"]:
+    for service in ["user", "cluster", "quorum"]:
         terminal.cli(f"{set_value} {service} --value 2")
     run_approved(terminal, "quorum request enforce", approvers)
     terminal.expect(is_enforced(), True)
@@ -77,7 +77,7 @@ def turn_tokens_off_and_on(cluster, terminal, random):
     terminal.expect(is_enforced(), False)
     with terminal.started("cloudhsm-cli interactive") as session:
         ask(session, f"login --username admin --role admin --password {cluster.admin_pin.partition(':')[2]}")
-        for service in ["user", "quorum"]:
+        for service in ["user", "cluster", "quorum"]:
             ask(session, f"quorum token-sign generate --service quorum --token {token}")
             for name in approvers:
                 sign = f"quorum token-sign sign --token {token} --username {name} --sign-with {name}.key"
@@ -88,4 +88,14 @@ def turn_tokens_off_and_on(cluster, terminal, random):
     remove_approvers(terminal, approvers)
 
 
-PROCEDURES = [delete_a_key_with_approvers, turn_tokens_off_and_on]
+@runs("cloudhsm-cli user unlock")
+def unlock_an_admin_by_key(cluster, terminal, random):
+    [name] = approvers = add_approvers(terminal, 1)
+    for _ in range(5):
+        terminal.refused("cloudhsm-cli user list-deleted", "", f"{name}:wrong-password")
+    terminal.cli(f"user unlock --username {name} --sign-with {name}.key")
+    terminal.cli("user list-deleted", pin_of(name))
+    remove_approvers(terminal, approvers)
+
+
+PROCEDURES = [delete_a_key_with_approvers, unlock_an_admin_by_key, turn_tokens_off_and_on]

@@ -42,7 +42,8 @@ def fails(words, line, pin=USER_PIN):
 
 
 def shown(label, pin=USER_PIN):
-    return run_cli(f"key list --verbose --filter attr.label={label} version=all", pin)["matched_keys"]
+    keys = run_cli(f"key list --verbose --filter attr.label={label} version=all", pin)["matched_keys"]
+    return json.loads(json.dumps(keys), object_hook=lambda it: {name: value for name, value in it.items() if name != "transferred"})
 
 
 def delete(label):

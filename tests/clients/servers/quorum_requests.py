@@ -305,7 +305,7 @@ with case("rescue_waits_for_its_request"):
     back_up("older.backup")
     run_cli("cluster deletion-policy set --keep 0", "admin")
     run_cli("key delete --filter attr.label=lost")
-    for service in ["user", "quorum"]:
+    for service in ["user", "cluster", "quorum"]:
         run_cli(f"quorum token-sign set-quorum-value --service {service} --value 2", "admin")
     rescue = "backup rescue older.backup --dir prod --kit kit --admin-password-file admin-password --yes --label lost"
     with started(STRONGROOM, *rescue.split(), *KIT, "--request", "deleted by mistake", wait=None) as program:

@@ -295,6 +295,12 @@ fn keys_of_0_5_0_are_linked_after_the_raise() {
     servers_scenario("whole_keys_upgrade").env("RELEASED_PROGRAM", old).passes();
 }
 
+#[test]
+fn enforcement_of_0_5_0_is_reported_until_it_holds() {
+    let Some(old) = released_program("0.5.0") else { return };
+    servers_scenario("dual_control_upgrade").env("RELEASED_PROGRAM", old).passes();
+}
+
 fn servers_are_one_cluster(version: &str) {
     let Some(old) = released_program(version) else { return };
     servers_scenario("mixed_versions").env("RELEASED_PROGRAM", old).passes();

@@ -184,6 +184,11 @@ fn every_front_treats_a_key_as_one() {
 }
 
 #[test]
+fn dual_control_has_a_safe_form_and_a_way_back() {
+    servers_scenario("dual_control").passes();
+}
+
+#[test]
 fn deleted_keys_come_back_and_keys_get_a_new_owner() {
     servers_scenario("deletions").passes();
 }

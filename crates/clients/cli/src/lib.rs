@@ -88,3 +88,11 @@ pub fn main(argv: Vec<OsString>) -> ExitCode {
         configure => configure::main(configure, argv),
     }
 }
+
+/// Reads a public key in any form that `cloudhsm-cli` takes. Returns its SubjectPublicKeyInfo.
+///
+/// # Errors
+/// With a message that names the file.
+pub fn read_public_key(path: &std::path::Path) -> Result<Vec<u8>, String> {
+    commands::files::public_key(path).map_err(|error| error.to_string())
+}

@@ -65,19 +65,25 @@ pub(crate) fn named(uri: &Uri, openssl: (u32, u32), all_types: bool) -> Result<V
     Ok(found.into_iter().map(|(_, object)| object).collect())
 }
 
-/// Replaces each rotated key among `handles` with the version that its certificate among them is for.
+/// Replaces each rotated key among `handles` with the latest version that has a certificate among them. Earlier certificates go last.
 fn match_certificates(handles: &mut [u64]) -> Result<()> {
-    let found = handles.to_vec();
+    let (found, mut earlier) = (handles.to_vec(), Vec::new());
     for &certificate in &found {
         // An HSM before version 0.6.0 does not know the request.
         let Ok(KeyPartsReply { parts, .. }) = Hsm.key_parts(KeyParts { handle: certificate })
         else {
             continue;
         };
-        let is_outdated = |it: &&KeyPart| {
-            it.handle == certificate && it.class == CKO_CERTIFICATE && it.is_outdated
+        let certificates =
+            || parts.iter().filter(|it| it.class == CKO_CERTIFICATE && found.contains(&it.handle));
+        let Some(&KeyPart { version, .. }) = certificates().find(|it| it.handle == certificate)
+        else {
+            continue;
         };
-        let Some(&KeyPart { version, .. }) = parts.iter().find(is_outdated) else { continue };
+        if certificates().any(|it| it.version > version) {
+            earlier.push(certificate);
+            continue;
+        }
         for handle in handles.iter_mut() {
             let Some(key) =
                 parts.iter().find(|it| it.handle == *handle && it.class != CKO_CERTIFICATE)
@@ -95,6 +101,7 @@ fn match_certificates(handles: &mut [u64]) -> Result<()> {
             }
         }
     }
+    handles.sort_by_key(|it| earlier.contains(it));
     Ok(())
 }
 

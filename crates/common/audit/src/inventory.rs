@@ -59,6 +59,9 @@ pub struct ClusterInventory {
     /// Whether quorum tokens are turned off.
     #[prost(bool, tag = "31")]
     pub enforces_requests: bool,
+    /// Votes follow signing keys: requests are enforced, at cluster level 5 or above.
+    #[prost(bool, tag = "32")]
+    pub has_dual_control: bool,
     /// Whether clients need a certificate.
     #[prost(bool, tag = "9")]
     pub mtls_enforced: bool,
@@ -257,6 +260,14 @@ pub struct KeyEntry {
     #[prost(string, tag = "17")]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub key_name: String,
+    /// Its former owner, if it was transferred.
+    #[prost(string, tag = "18")]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub transferred_from: String,
+    /// When that was.
+    #[prost(uint64, tag = "19")]
+    #[serde(skip_serializing_if = "is_zero")]
+    pub transferred_ms: u64,
 }
 
 impl KeyEntry {

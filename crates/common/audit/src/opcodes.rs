@@ -115,6 +115,7 @@ const TABLE: &[(&str, &str, u32)] = &[
     ("allow-tokens", "SR_ALLOW_TOKENS", 0x9176),
     ("set-approvers", "SR_SET_APPROVERS", 0x9177),
     ("prune-audit", "SR_PRUNE_AUDIT", 0x9178),
+    ("replace-signing-key", "SR_REPLACE_SIGNING_KEY", 0x9179),
     ("attest-key", "SR_ATTEST_KEY", 0x9150),
     ("set-security-domain", "SR_SET_SECURITY_DOMAIN", 0x9082),
     ("make-backup", "CN_BACKUP_BEGIN", 0x9083),

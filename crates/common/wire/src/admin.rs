@@ -32,7 +32,7 @@ pub struct AdminRequest {
     /// The operation.
     #[prost(
         oneof = "AdminOperation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 130, 131, 132, 133, 134, 170, 171, 172"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 130, 131, 132, 133, 134, 170, 171, 172"
     )]
     pub operation: Option<AdminOperation>,
 }
@@ -97,6 +97,9 @@ pub enum AdminOperation {
     /// To a server's HSM: set an admin's password.
     #[prost(message, tag = "38")]
     ResetAdminPassword(ResetAdminPassword),
+    /// To a server's HSM: replace an admin's signing key.
+    #[prost(message, tag = "46")]
+    ReplaceAdminKey(crate::ownership::ReplaceAdminKey),
     /// To a server's HSM: create a gateway's user, or set its password.
     #[prost(message, tag = "43")]
     ResetGatewayUser(ResetGatewayUser),

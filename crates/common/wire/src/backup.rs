@@ -250,6 +250,9 @@ pub struct KeySearch {
     /// Asks for [`FoundKeys::parcel`] and [`FoundKey::records`] too. Only the owner may.
     #[prost(bool, tag = "3")]
     pub is_rescue: bool,
+    /// The rescue also restores the settings of live keys.
+    #[prost(bool, tag = "4")]
+    pub restores_settings: bool,
 }
 
 /// The keys of a backup that were looked for.
@@ -303,6 +306,9 @@ pub struct FoundKey {
     /// Its records, the parent first.
     #[prost(message, repeated, tag = "10")]
     pub records: Vec<UserRecord>,
+    /// It is live, and a rescue could restore settings that it has had. An HSM before version 0.6.0 leaves this out.
+    #[prost(bool, optional, tag = "11")]
+    pub has_other_settings: Option<bool>,
 }
 
 /// Whether a cluster has a key of a backup.

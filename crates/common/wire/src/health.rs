@@ -179,6 +179,10 @@ pub enum ProblemKind {
     PublicKeyOutdated = 71,
     /// Several private keys match a public key or a certificate.
     KeyAmbiguous = 72,
+    /// Requests are enforced, and yet one admin can get around them.
+    OneAdminSuffices = 73,
+    /// The recovery kit has replaced an admin's signing key.
+    SigningKeyReplaced = 74,
 }
 
 impl Problem {
@@ -230,6 +234,8 @@ impl ProblemKind {
                 | Self::EarlierAccess
                 | Self::NoDeletionPolicy
                 | Self::QuorumTokens
+                | Self::OneAdminSuffices
+                | Self::SigningKeyReplaced
                 | Self::OrdinaryMember
         )
     }
@@ -312,6 +318,8 @@ impl ProblemKind {
             Self::CertificateOutdated => "certificate-outdated",
             Self::PublicKeyOutdated => "public-key-outdated",
             Self::KeyAmbiguous => "key-ambiguous",
+            Self::OneAdminSuffices => "one-admin-suffices",
+            Self::SigningKeyReplaced => "signing-key-replaced",
             Self::NameUnresolved => "name-unresolved",
             Self::EarlierAccess => "earlier-access",
             Self::MemberListOutdated => "member-list-outdated",

@@ -5,6 +5,8 @@ use prost::{Enumeration, Message};
 use crate::admin::MemberStatus;
 use crate::appliance::ApplianceRules;
 
+/// HPKE's info for [`ReplaceAdminKey::sealed_password`].
+pub const REPLACE_KEY_INFO: &[u8] = b"strongroom replace admin key 1";
 /// HPKE's info for [`ResetAdminPassword::sealed_password`].
 pub const RESET_PASSWORD_INFO: &[u8] = b"strongroom reset admin password 1";
 /// HPKE's info for [`ResetGatewayUser::sealed_password`].
@@ -200,6 +202,35 @@ impl SetOwnership {
             self.previous_version
         );
         [head.as_bytes(), &self.ownership].concat()
+    }
+}
+
+/// The owner replaces the signing key of an admin who has lost it, together with that admin.
+#[derive(Clone, PartialEq, Message)]
+pub struct ReplaceAdminKey {
+    /// The admin.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The admin's present password, sealed to the HSM that gets the request.
+    #[prost(bytes = "vec", tag = "2")]
+    pub sealed_password: Vec<u8>,
+    /// The new key: SubjectPublicKeyInfo, DER.
+    #[prost(bytes = "vec", tag = "3")]
+    pub public_key: Vec<u8>,
+    /// Of the statement, by customerCA's key.
+    #[prost(bytes = "vec", tag = "4")]
+    pub signature: Vec<u8>,
+}
+
+impl ReplaceAdminKey {
+    /// The bytes that the owner signs.
+    #[must_use]
+    pub fn statement(&self, cluster_id: &str) -> Vec<u8> {
+        let (name, key_bytes) = (&self.name, self.public_key.len());
+        let head = format!(
+            "strongroom replace key 1\ncluster {cluster_id}\nadmin {name}\nkey {key_bytes}\n"
+        );
+        [head.as_bytes(), &self.public_key, &self.sealed_password].concat()
     }
 }
 

@@ -14,7 +14,7 @@ use strongroom_region::gateway::LocalGateway;
 use strongroom_wire::PORT_PEERS;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::{Problem, ProblemKind};
-use strongroom_wire::message::JoinPolicy;
+use strongroom_wire::message::{JoinPolicy, Operation, UnlockByKey};
 
 /// `doctor`'s cures where it does not know the cluster's directory.
 pub(crate) const RENEW: &str = "have the owner run `strongroom renew`; without servers, it needs --key customerCA.key. \
@@ -179,10 +179,21 @@ fn replacements(cluster_dir: &ClusterDir, message: &str) -> Vec<(&'static str, S
 }
 
 fn unlock(cluster_dir: &ClusterDir, status: &StatusReply, admin: &str) -> String {
-    if status.join_policy.is_some_and(|rule| rule.policy() == JoinPolicy::Quorum) {
+    let has_own_unlock =
+        status.level >= Operation::UnlockByKey(UnlockByKey::default()).spec().level;
+    if !has_own_unlock && status.join_policy.is_some_and(|rule| rule.policy() == JoinPolicy::Quorum)
+    {
         return new_password(admin, "admin");
     }
-    format!("run {}", OperatorCommands::of(cluster_dir).unlock_admin(admin))
+    let by_key = format!(
+        ", or with that admin's signing key `cloudhsm-cli user unlock --username {} --sign-with KEY`",
+        shell_quote(admin)
+    );
+    format!(
+        "run {}{}",
+        OperatorCommands::of(cluster_dir).unlock_admin(admin),
+        if has_own_unlock { &by_key } else { "" }
+    )
 }
 
 fn lock_out(role: &str, user: &str, cure: &str) -> String {

@@ -65,7 +65,9 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
 
 fn request_command(command: &Command) -> Option<&RequestCommand> {
     match command {
-        Command::Approved { command, .. } => request_command(command),
+        Command::Approved { command, .. } | Command::OwnerSigned { command, .. } => {
+            request_command(command)
+        }
         Command::Request(command) => Some(command),
         _ => None,
     }

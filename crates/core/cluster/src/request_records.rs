@@ -3,8 +3,8 @@
 use prost::Message;
 use strongroom_audit::records::{ChangeRecord, RequestRecord};
 use strongroom_crypto::Hash;
-use strongroom_vault::State;
 use strongroom_vault::requests::{RequestCommand, RequestTerms};
+use strongroom_vault::{Role, State};
 use strongroom_wire::message::RequestStatement;
 
 use crate::audit_records::cut;
@@ -14,7 +14,9 @@ pub(crate) fn name(command: &RequestCommand) -> &'static str {
     match command {
         RequestCommand::File(_) => "file-request",
         RequestCommand::Approve { .. } => "approve-request",
-        RequestCommand::Deny(_) => "deny-request",
+        RequestCommand::Deny(_) | RequestCommand::DenySigned { .. } => "deny-request",
+        RequestCommand::UnlockByKey(_) => "unlock-admin",
+        RequestCommand::ReplaceKey(_) => "replace-signing-key",
         RequestCommand::Cancel(_) => "cancel-request",
         RequestCommand::Expire(_) => "expire-request",
         RequestCommand::SetEnforcement(true) => "enforce-requests",
@@ -29,6 +31,7 @@ pub(crate) fn complete(record: &mut ChangeRecord, state: &State, command: &Reque
         RequestCommand::File(terms) => add_terms(record, 0, terms),
         RequestCommand::Approve { id, .. }
         | RequestCommand::Deny(id)
+        | RequestCommand::DenySigned { id, .. }
         | RequestCommand::Cancel(id)
         | RequestCommand::Expire(id) => match state.quorum_request(*id) {
             Some(request) => add_terms(record, *id, &request.terms),
@@ -38,13 +41,24 @@ pub(crate) fn complete(record: &mut ChangeRecord, state: &State, command: &Reque
             }
         },
         RequestCommand::SetEnforcement(_) => {}
+        RequestCommand::UnlockByKey(key) | RequestCommand::ReplaceKey(key) => {
+            record.target_user = state.user(key.user).map(|it| it.name.clone()).unwrap_or_default();
+            record.target_role = Role::Admin as u32;
+            // It tells this from the owner's unlocking.
+            record.approvers.extend(
+                matches!(command, RequestCommand::UnlockByKey(_))
+                    .then(|| record.target_user.clone()),
+            );
+        }
         RequestCommand::SetApprovers { key, approvers } => {
             record.handles = vec![key.0];
             record.new_approvers =
                 approvers.keys().filter_map(|id| Some(state.user(*id)?.name.clone())).collect();
         }
     }
-    if let RequestCommand::Approve { id, public_key, .. } = command {
+    if let RequestCommand::Approve { id, public_key, .. }
+    | RequestCommand::DenySigned { id, public_key, .. } = command
+    {
         let signer =
             state.quorum_request(*id).and_then(|request| state.signer_of(request, public_key));
         record.approvers = Vec::from_iter(signer.map(|user| user.name.clone()));

@@ -12,6 +12,7 @@ use strongroom_vault::trust::TrustChange;
 use strongroom_vault::{
     Actor, Command, Entry, LogIndex, Personality, Principal, ReplicationError, Role, State,
 };
+use strongroom_wire::message::table::{Availability, OperationSpec, Roles};
 use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
 
 use crate::audit::recording;
@@ -45,7 +46,7 @@ pub struct Channel {
 pub struct Connection {
     pub(crate) engine: Arc<Engine>,
     pub(crate) channel: Channel,
-    /// It carries one request of [`Engine::audit_for_supervisor`].
+    /// It carries one request of this HSM's own server.
     pub(crate) is_supervisor: bool,
     pub(crate) level: Option<u32>,
     /// Does not change once a cluster is created.
@@ -228,9 +229,10 @@ impl Connection {
             }
             None => bail!("the first request on a connection must be Hello"),
         }
-        if !works_while_cut_off(&operation) {
+        let Availability { while_cut_off, with_full_log } = operation.spec().availability;
+        if !while_cut_off {
             self.engine.check_contact()?;
-            if self.engine.log_is_full() && !is_answered_with_a_full_log(&operation) {
+            if self.engine.log_is_full() && !with_full_log {
                 return Err(Error::LogFull);
             }
         }
@@ -261,11 +263,19 @@ impl Connection {
         self.check_login_age(&operation)?;
         // The vault refuses an auditor too, but a search would just find nothing.
         let is_auditor = self.claim.as_ref().is_some_and(|claim| claim.role == Role::Auditor);
-        if is_auditor && self.login().is_some() && !is_open_to_auditors(&operation) {
+        let &OperationSpec { roles, level, .. } = operation.spec();
+        if is_auditor && self.login().is_some() && !roles.contains(Roles::AUDITOR) {
             bail!(
                 CKR_ACTION_PROHIBITED,
                 "an auditor may only read audit logs and the inventory of keys, and change its own password"
             );
+        }
+        // Others get the operation's own refusal, as from a plain token.
+        if level > 0
+            && self.personality == Personality::CloudHsm
+            && (self.login().is_some() || roles.contains(Roles::NO_LOGIN))
+        {
+            self.require_level(level)?;
         }
         if self.request.conditions.len() > TRANSACTION_RECORDS_MAX {
             bail!("a request may have at most 16 conditions");
@@ -358,9 +368,8 @@ impl Connection {
             }
             Operation::ListRequests(m) => self.list_requests(m).map(Some),
             Operation::ApproveRequest(m) => self.once(|this| this.approve_request(m)),
-            Operation::DenyRequest(m) => {
-                self.once(|this| this.change_requests(RequestCommand::Deny(m.id)))
-            }
+            Operation::DenyRequest(m) => self.once(|this| this.deny_request(m)),
+            Operation::UnlockByKey(m) => self.once(|this| this.unlock_by_key(&m)),
             Operation::CancelRequest(m) => {
                 self.once(|this| this.change_requests(RequestCommand::Cancel(m.id)))
             }
@@ -554,54 +563,6 @@ impl Connection {
         }
         Ok(None)
     }
-}
-
-/// The operations that a cut-off HSM always answers: they name other HSMs, or end something.
-fn works_while_cut_off(operation: &Operation) -> bool {
-    matches!(
-        operation,
-        Operation::Topology(_)
-            | Operation::ClusterInfo(_)
-            | Operation::HsmInfo(_)
-            | Operation::ListMechanisms(_)
-            | Operation::CloseSession(_)
-            | Operation::Logout(_)
-    )
-}
-
-/// The operations that an admin needs to log in and prune a full log.
-fn is_answered_with_a_full_log(operation: &Operation) -> bool {
-    matches!(
-        operation,
-        Operation::Attach(_)
-            | Operation::Login(_)
-            | Operation::WorkloadLogin(_)
-            | Operation::RenewLogin(_)
-            | Operation::ListUsers(_)
-            | Operation::TokenInfo(_)
-            | Operation::AuditStatus(_)
-            | Operation::ReadAudit(_)
-            | Operation::ListKeys(_)
-            | Operation::LastUses(_)
-            | Operation::PruneAudit(_)
-    )
-}
-
-/// The operations of an attached connection that an auditor needs.
-fn is_open_to_auditors(operation: &Operation) -> bool {
-    matches!(
-        operation,
-        Operation::AuditStatus(_)
-            | Operation::ReadAudit(_)
-            | Operation::ListKeys(_)
-            | Operation::LastUses(_)
-            | Operation::ChangePassword(_)
-            | Operation::RotatePassword(_)
-            | Operation::RenewLogin(_)
-            | Operation::LoginTrust(_)
-            | Operation::CloseSession(_)
-            | Operation::Logout(_)
-    )
 }
 
 impl Drop for Connection {

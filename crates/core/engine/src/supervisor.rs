@@ -34,13 +34,18 @@ impl Engine {
     /// The log is this HSM's alone, so this works while it is full and while the HSM is cut off from the majority.
     /// Only the inventory is left out then.
     pub fn audit_for_supervisor(self: &Arc<Self>, request: Request) -> Reply {
+        let mut connection = self.supervisor_connection();
+        connection.request.header.sequence = request.sequence;
+        let result = connection.run_for_supervisor(request.operation);
+        connection.reply(result)
+    }
+
+    pub(crate) fn supervisor_connection(self: &Arc<Self>) -> Connection {
         let peer = SUPERVISOR_NAME.to_owned();
         let mut connection =
             self.connect(Channel { binding: [0; 32], local: false, peer, anchor: None });
         connection.is_supervisor = true;
-        connection.request.header.sequence = request.sequence;
-        let result = connection.run_for_supervisor(request.operation);
-        connection.reply(result)
+        connection
     }
 }
 

@@ -46,6 +46,16 @@ impl KeyPermissions {
         u32::try_from(count).unwrap_or(u32::MAX)
     }
 
+    /// Whether a user other than the owner has a vote.
+    pub(crate) fn gives_vote_to(&self, user: UserId) -> bool {
+        let is_voter = if self.has_named_approvers() {
+            self.approvers.contains_key(&user)
+        } else {
+            self.shared.contains(&user)
+        };
+        is_voter && self.highest_quorum() > 1
+    }
+
     /// Whether its quorum could not be reached if it were shared with one user less.
     pub(crate) fn needs_every_share(&self) -> bool {
         !self.has_named_approvers() && self.highest_quorum() >= self.voters().max(2)

@@ -102,6 +102,8 @@ pub enum Command {
         verifier: PasswordVerifier,
         /// A second factor, required from the first login on.
         factor: Option<SignerKey>,
+        /// In its place: a key for approvals (from level 5 on).
+        signing_key: Option<Vec<u8>>,
     },
     /// Remove a user.
     DeleteUser {
@@ -369,7 +371,7 @@ pub enum Command {
     UseKey {
         /// The key; 0 with `User`.
         handle: Handle,
-        /// `KeyUsage` or `KeyManagement`; `User` when an admin replicates from this cluster.
+        /// `KeyUsage` or `KeyManagement`; `User` when an admin replicates from here, and `Cluster` when one prunes a log.
         service: Service,
     },
     /// A new quorum token, of the login that asks.

@@ -4,7 +4,8 @@
 //! it was. Its period is fixed at the deletion, and ends by [both clocks](crate::clock).
 //!
 //! Each owner's deleted keys are bounded. At the bound, the one that has lived for the shortest time goes first, so a
-//! program that makes and deletes keys in a loop displaces only its own.
+//! program that makes and deletes keys in a loop displaces only its own. From level 5 on, a key whose deletion needed
+//! approvals is never displaced, nor under dual control one that has lived for an hour. Such a deletion is refused instead.
 
 use cryptoki_sys::CKA_LABEL;
 

@@ -58,6 +58,20 @@ pub enum AttackGuard {
     RequestApprovals,
     /// A named approver votes with the key that it had when it was named.
     PinnedApproverKeys,
+    /// A request lists the rights and votes that it gives.
+    ShownEffects,
+    /// A request whose effects have changed does not run.
+    ApprovedEffects,
+    /// A password alone does not change a signing key.
+    KeyEnrolment,
+    /// Enforced requests need the `cluster` quorum too.
+    WeakestQuorum,
+    /// Other deletions don't displace a deleted key that has a quorum or was in use.
+    ProtectedDeletions,
+    /// A rescue can restore a live key's settings.
+    SettingsRescue,
+    /// An admin's own key ends a lock-out.
+    OwnKeyUnlock,
 }
 
 thread_local! {

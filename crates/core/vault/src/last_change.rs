@@ -39,7 +39,10 @@ impl Command {
             Self::WholeKey(command) => command.handle().is_some(),
             Self::Request(command) => matches!(
                 **command,
-                RequestCommand::SetEnforcement(_) | RequestCommand::SetApprovers { .. }
+                RequestCommand::SetEnforcement(_)
+                    | RequestCommand::SetApprovers { .. }
+                    | RequestCommand::UnlockByKey(_)
+                    | RequestCommand::ReplaceKey(_)
             ),
             Self::WriteRecords { transaction } => {
                 !transaction.deletes.is_empty()

@@ -93,6 +93,8 @@ pub(crate) const AUDIT_HEAD_NAMES_ISSUER: u32 = 4;
 
 /// The first level with [`crate::whole_key::KeyLink`] and [`crate::whole_key::KeyCommand`].
 pub const LINKS_KEY_PARTS: u32 = 5;
+/// The first level with [`State::has_dual_control`], and with the ways back for a locked admin, a lost key and a key's settings.
+pub const HAS_DUAL_CONTROL: u32 = 5;
 
 impl State {
     /// The log's level. It never falls.

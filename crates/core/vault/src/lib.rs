@@ -37,6 +37,7 @@ pub mod codec;
 mod command;
 pub mod deletion;
 #[doc(hidden)]
+pub mod effects;
 pub mod guard;
 mod ids;
 mod last_change;

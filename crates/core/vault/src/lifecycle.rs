@@ -4,7 +4,7 @@
 
 use crate::quorum::Approval;
 use crate::rules::Rules;
-use crate::{Handle, KeyPermissions, NewObject, ObjectSet, PasswordVerifier, Role};
+use crate::{CompleteObject, Handle, KeyPermissions, NewObject, ObjectSet, PasswordVerifier, Role};
 
 /// One such command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +61,8 @@ pub enum LifecycleCommand {
         set: ObjectSet,
         /// One for each object, in order.
         blobs: Vec<Vec<u8>>,
+        /// Live keys, as [`crate::State::earlier_settings`] has made them (from level 5 on). It takes only their settings.
+        settings: Vec<CompleteObject>,
     },
     /// As [`crate::Command::InsertObject`], for versions of one key.
     InsertVersions {

@@ -212,6 +212,10 @@ pub const KEEP_DELETED_SECONDS_MAX: u64 = 90 * 24 * 3600;
 pub const KEEP_DELETED_SECONDS_DEFAULT: u64 = 7 * 24 * 3600;
 /// Deleted keys that are kept for one owner.
 pub const DELETED_KEYS_PER_OWNER_MAX: usize = 10_000;
+/// Under dual control, only a deleted key that has lived for less than this can be displaced.
+pub const TEMPORARY_KEY_MS_MAX: u64 = 3_600_000;
+/// Under the join policy `quorum`, the time between two unlockings of an admin by the kit. Each allows five more guesses.
+pub const KIT_UNLOCK_MS_MIN: u64 = 3_600_000;
 /// Their records together, without the blobs, in bytes.
 pub const DELETED_BYTES_PER_OWNER_MAX: usize = 32 * 1024 * 1024;
 /// Deleted keys that one entry destroys or brings back.

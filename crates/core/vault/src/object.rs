@@ -7,7 +7,7 @@ use crate::whole_key::KeyLink;
 use crate::{Handle, ObjectId, UserId};
 
 /// The boolean attributes of an object, one bit each.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AttributeFlags(pub u32);
 
 macro_rules! flags {

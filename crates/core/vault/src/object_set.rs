@@ -2,7 +2,7 @@
 
 use crate::rules::{KeyVersion, Rules, UseLedger};
 use crate::user_records::UserRecord;
-use crate::{Handle, KeyPermissions, Object, State};
+use crate::{Handle, KeyPermissions, Object, State, UserId};
 
 /// An object with its rows of the other tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +38,12 @@ impl CompleteObject {
         let unnumbered = KeyVersion { first: self.object.handle, number, replaced: true };
         self.rules.version =
             Some(KeyVersion { replaced: true, ..self.rules.version.unwrap_or(unnumbered) });
+    }
+
+    /// Gives it another owner.
+    pub(crate) fn give_to(&mut self, owner: UserId) {
+        (self.object.owner, self.object.version) = (owner, self.object.version.saturating_add(1));
+        self.access.remove_user(owner);
     }
 
     /// Whether it has a quorum or a policy.

@@ -213,6 +213,8 @@ pub struct SignerKey {
     pub approval_data: Vec<u8>,
     /// The key's signature over them.
     pub signature: Vec<u8>,
+    /// Of [`crate::requests::endorsed_message`], by the user's present key; empty for none.
+    pub endorsement: Vec<u8>,
 }
 
 /// A change to a user's registered key.

@@ -14,6 +14,7 @@ use aws_lc_rs::signature::{
 };
 
 use crate::access::NamedApprovers;
+use crate::effects::ApprovedEffects;
 use crate::quorum::{Service, is_signer_key};
 use crate::{Handle, PasswordVerifier, UserId};
 
@@ -50,6 +51,8 @@ pub struct RequestTerms {
     pub removed_users: BTreeSet<UserId>,
     /// The wall time from which it is void.
     pub expires_ms: u64,
+    /// What the operation must still do when it runs; `None` if it was filed below level 5.
+    pub effects: Option<ApprovedEffects>,
 }
 
 /// A request that has not run yet.
@@ -83,6 +86,19 @@ pub enum RequestCommand {
     },
     /// Denies a request for good (any of its approvers).
     Deny(u32),
+    /// The same with a signature, which shows whose denial it is (from level 5 on).
+    DenySigned {
+        /// The request.
+        id: u32,
+        /// The approver's key.
+        public_key: Vec<u8>,
+        /// Over [`denial_message`].
+        signature: Vec<u8>,
+    },
+    /// Unlocks an admin; the proposer has checked the signature of that admin's key (`System`, from level 5 on).
+    UnlockByKey(AdminKey),
+    /// Replaces an admin's keys; the proposer has checked the owner's signature and the password (`System`, from level 5 on).
+    ReplaceKey(AdminKey),
     /// Removes a request (its requester).
     Cancel(u32),
     /// Removes a request that has expired (`System`).
@@ -98,6 +114,17 @@ pub enum RequestCommand {
     },
 }
 
+/// An admin, and a signing key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AdminKey {
+    /// The admin.
+    pub user: UserId,
+    /// The admin's epoch at the proposer's check. It rises, so that the command works once.
+    pub epoch: u64,
+    /// SubjectPublicKeyInfo, DER.
+    pub public_key: Vec<u8>,
+}
+
 impl From<RequestCommand> for crate::Command {
     fn from(command: RequestCommand) -> Self {
         Self::Request(Box::new(command))
@@ -108,6 +135,21 @@ impl From<RequestCommand> for crate::Command {
 /// which people make without seeing the message, is valid for a request.
 pub fn signed_message(statement: &[u8]) -> Vec<u8> {
     [b"strongroom quorum request 1\0", digest(&SHA256, statement).as_ref()].concat()
+}
+
+/// The bytes that an approver's key signs to deny a request.
+pub fn denial_message(statement: &[u8]) -> Vec<u8> {
+    [b"strongroom quorum denial 1\0", digest(&SHA256, statement).as_ref()].concat()
+}
+
+/// The bytes that a user's present key signs for its successor, whose proof is of `approval_data`.
+pub fn endorsed_message(approval_data: &[u8], public_key: &[u8]) -> Vec<u8> {
+    [b"strongroom signing key 1\0", digest(&SHA256, public_key).as_ref(), approval_data].concat()
+}
+
+/// The bytes that a locked admin's key signs.
+pub fn unlock_message(challenge: &[u8]) -> Vec<u8> {
+    [b"strongroom unlock by key 1\0", challenge].concat()
 }
 
 /// Whether `signature` is this key's over `message`, by the scheme of requests.

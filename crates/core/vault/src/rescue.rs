@@ -86,6 +86,8 @@ pub struct RescueItem {
     pub status: RescueStatus,
     /// What its return would revive or change, for people.
     pub notes: Vec<String>,
+    /// If it is live: see [`State::earlier_settings`].
+    pub settings: Vec<CompleteObject>,
 }
 
 /// What can be done with a key of a backup.
@@ -253,7 +255,13 @@ impl<'a> RescuePlanner<'a> {
             )),
         };
         let was_deleted = self.backup.deleted.get(id).is_some();
-        RescueItem { original, owner: name, was_deleted, status, notes }
+        let settings = match (&status, &original.objects[..]) {
+            (RescueStatus::Live(live), [it]) => {
+                self.present.earlier_settings(self.backup, it.object.handle, *live)
+            }
+            _ => Vec::new(),
+        };
+        RescueItem { original, owner: name, was_deleted, status, notes, settings }
     }
 
     /// The user who owns the other versions of a set's key now, if the cluster has any.

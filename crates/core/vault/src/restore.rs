@@ -4,8 +4,12 @@
 
 use crate::apply::EntryChanges;
 use crate::codec::RecordKey;
+use crate::rules::{KeyPolicy, Rules};
 use crate::state::{AuditState, MemberTable, ReplyCache, digest_of};
-use crate::{Handle, JoinPolicy, Member, NodeId, Object, PasswordVerifier, Role, State, User};
+use crate::{
+    Handle, JoinPolicy, KeyPermissions, Member, NodeId, Object, ObjectMetadata, PasswordVerifier,
+    Role, State, User, UserId,
+};
 
 /// A restored cluster gives no handle that a later key of its source may have had: a program that remembers one finds
 /// nothing rather than another key. A cluster has at most this many keys.
@@ -24,18 +28,22 @@ pub struct RestoreDifference {
     pub keys_back: Vec<(Handle, String, Vec<u8>)>,
     /// Objects that have come since, with the same.
     pub keys_lost: Vec<(Handle, String, Vec<u8>)>,
+    /// Objects whose owner, attributes, users, quorum or policy have changed since, with the same.
+    pub keys_changed: Vec<(Handle, String, Vec<u8>)>,
 }
 
 impl RestoreDifference {
     /// The number of users, passwords and objects that differ.
     #[must_use]
     pub fn count(&self) -> usize {
-        let Self { users_back, passwords_back, users_lost, keys_back, keys_lost } = self;
+        let Self { users_back, passwords_back, users_lost, keys_back, keys_lost, keys_changed } =
+            self;
         users_back.len()
             + passwords_back.len()
             + users_lost.len()
             + keys_back.len()
             + keys_lost.len()
+            + keys_changed.len()
     }
 }
 
@@ -230,22 +238,33 @@ impl State {
             users_back: users(old, self),
             passwords_back: changed.map(|user| (user.name.clone(), user.role)).collect(),
             users_lost: users(self, old),
-            keys_back: old.objects_not_in(self),
-            keys_lost: self.objects_not_in(old),
+            keys_back: old.describe_objects(|it| self.counterpart(it).is_none()),
+            keys_lost: self.describe_objects(|it| old.counterpart(it).is_none()),
+            keys_changed: self.describe_objects(|it| {
+                old.counterpart(it).is_some_and(|then| self.settings(it) != old.settings(then))
+            }),
         }
     }
 
-    fn objects_not_in(&self, other: &Self) -> Vec<(Handle, String, Vec<u8>)> {
-        let is_there = |object: &Object| {
-            other.object(object.handle).is_some_and(|there| there.id == object.id)
-        };
-        let missing = self.objects.iter().filter(|object| !is_there(object));
+    fn counterpart(&self, object: &Object) -> Option<&Object> {
+        self.object(object.handle).filter(|it| it.id == object.id)
+    }
+
+    fn settings<'a>(
+        &'a self,
+        object: &'a Object,
+    ) -> (UserId, &'a ObjectMetadata, Option<&'a KeyPermissions>, KeyPolicy) {
+        let policy = self.rules(object.handle).map(Rules::effective_policy).unwrap_or_default();
+        (object.owner, &object.meta, self.access(object.handle), policy)
+    }
+
+    fn describe_objects(
+        &self,
+        is_wanted: impl Fn(&Object) -> bool,
+    ) -> Vec<(Handle, String, Vec<u8>)> {
         let owner = |object: &Object| self.user(object.owner).map(|user| user.name.clone());
-        missing
-            .map(|object| {
-                (object.handle, owner(object).unwrap_or_default(), object.meta.label.clone())
-            })
-            .collect()
+        let wanted = self.objects.iter().filter(|it| is_wanted(it));
+        wanted.map(|it| (it.handle, owner(it).unwrap_or_default(), it.meta.label.clone())).collect()
     }
 }
 

@@ -51,6 +51,8 @@ pub struct Rules {
     pub key_policy: KeyPolicy,
     /// When the first version was made; `None` until a rotation from level 5 on.
     pub key_created_ms: Option<u64>,
+    /// Its last transfer from level 5 on. A new version has none, since no former owner can know its value.
+    pub transfer: Option<Box<KeyTransfer>>,
     /// By name.
     pub tags: BTreeMap<String, String>,
     /// `None` for a key that has only ever had one version.
@@ -73,7 +75,7 @@ pub struct KeyVersion {
 }
 
 /// How a key may be used. Empty and 0 mean no limit.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyPolicy {
     /// CKM_ numbers.
     pub mechanisms: BTreeSet<u64>,
@@ -92,12 +94,21 @@ pub struct KeyPolicy {
 }
 
 /// A limit on uses per period. Each period begins with its first use.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RateLimit {
     /// Uses; 0 for no limit.
     pub uses: u64,
     /// The period.
     pub seconds: u64,
+}
+
+/// Who gave a key to its owner, and when.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyTransfer {
+    /// The former owner's name at that time.
+    pub from: String,
+    /// The wall time.
+    pub time_ms: u64,
 }
 
 /// A network: an address, and how many of its leading bits count.

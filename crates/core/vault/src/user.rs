@@ -66,6 +66,10 @@ pub struct User {
     pub curve_key: Option<Vec<u8>>,
     /// The password before the last rotation. A plain change of the password drops it.
     pub previous: Option<Box<PreviousPassword>>,
+    /// When the kit last unlocked this admin under the join policy `quorum`; 0 for never.
+    pub kit_unlock_ms: u64,
+    /// When the kit replaced this admin's present signing key; 0 if it has not.
+    pub kit_key_ms: u64,
 }
 
 impl User {
@@ -83,6 +87,8 @@ impl User {
             signer: None,
             curve_key: None,
             previous: None,
+            kit_unlock_ms: 0,
+            kit_key_ms: 0,
         }
     }
 
@@ -127,14 +133,6 @@ impl User {
         self.signer.as_ref().is_some_and(|signer| signer.mfa)
     }
 
-    /// The user with a new password, unlocked, and without a previous password.
-    pub(crate) fn with_password(self, verifier: PasswordVerifier) -> Self {
-        // "Changing an MFA user's password drops the quorum registration."
-        let signer =
-            self.signer.map(|signer| Signer { quorum: signer.quorum && !signer.mfa, ..signer });
-        Self { verifier: Some(verifier), signer, previous: None, ..self }.without_failures()
-    }
-
     /// The user with all failed logins forgotten.
     pub(crate) fn without_failures(self) -> Self {
         Self { failures: 0, open_charges: Vec::new(), ..self }
@@ -143,6 +141,28 @@ impl User {
     /// The key by which the user approves requests, if it has a choice.
     pub fn request_key(&self) -> Option<&[u8]> {
         self.curve_key.as_deref().or_else(|| self.approver())
+    }
+
+    /// All keys by which the user approves.
+    pub fn signing_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.curve_key.as_deref().into_iter().chain(self.approver())
+    }
+
+    /// The same, and the key for MFA.
+    pub fn registered_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.curve_key.as_deref().into_iter().chain(self.signer.as_ref().map(|it| &*it.public_key))
+    }
+
+    /// The user with this key for approvals, and no other. It is not for MFA.
+    pub(crate) fn with_signing_key(self, public_key: Vec<u8>) -> Self {
+        match crate::requests::is_curve_key(&public_key) {
+            true => Self { signer: None, curve_key: Some(public_key), ..self },
+            false => Self {
+                signer: Some(Signer { public_key, mfa: false, quorum: true }),
+                curve_key: None,
+                ..self
+            },
+        }
     }
 
     /// The RSA key by which the user approves.

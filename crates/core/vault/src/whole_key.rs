@@ -206,11 +206,11 @@ impl AttributeFlags {
     /// The attributes that take a right away when they become true.
     const RESTRICT_WHEN_SET: Self = Self(Self::SENSITIVE.0 | Self::WRAP_WITH_TRUSTED.0);
     /// Those that do when they become false.
-    const RESTRICT_WHEN_CLEAR: Self = Self(
-        Self::EXTRACTABLE.0
-            | Self::MODIFIABLE.0
-            | Self::COPYABLE.0
-            | Self::ENCRYPT.0
+    const RESTRICT_WHEN_CLEAR: Self =
+        Self(Self::EXTRACTABLE.0 | Self::MODIFIABLE.0 | Self::COPYABLE.0 | Self::USAGES.0);
+    /// The attributes that allow a use.
+    pub(crate) const USAGES: Self = Self(
+        Self::ENCRYPT.0
             | Self::DECRYPT.0
             | Self::SIGN.0
             | Self::VERIFY.0

@@ -73,7 +73,13 @@ impl Vault {
         vault.apply(Actor::Anonymous, Command::ActivateCluster { verifier: verifier() });
         let admin = vault.login("admin", Role::Admin).0;
         let (name, role) = ("alice".to_owned(), Role::CryptoUser);
-        let create = Command::CreateUser { name, role, verifier: verifier(), factor: None };
+        let create = Command::CreateUser {
+            name,
+            role,
+            verifier: verifier(),
+            factor: None,
+            signing_key: None,
+        };
         vault.apply(Actor::Login(admin), create);
         let (login, user) = vault.login("alice", Role::CryptoUser);
         (vault, login, user)

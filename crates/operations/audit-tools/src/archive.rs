@@ -31,6 +31,17 @@ pub struct ArchiveSettings<'a> {
     pub interval_seconds: Option<u64>,
     /// Delete the archived records from the HSMs.
     pub prune: bool,
+    /// The reason for the quorum requests that pruning needs.
+    pub request: Option<&'a str>,
+}
+
+/// Whether the HSMs delete what is archived.
+#[derive(Clone, Copy)]
+pub enum Pruning<'a> {
+    /// They keep it.
+    Keep,
+    /// They delete it, if need be under a quorum request with this reason.
+    Prune(Option<&'a str>),
 }
 
 /// Archives once or on a schedule. Each round logs in by `connect`.
@@ -45,7 +56,9 @@ pub fn run(
         let started = Instant::now();
         let result = match connect() {
             Ok(client) => {
-                let result = archive.round(&client, settings.hsms, settings.prune);
+                let pruning =
+                    if settings.prune { Pruning::Prune(settings.request) } else { Pruning::Keep };
+                let result = archive.round(&client, settings.hsms, pruning);
                 client.log_out_at_once();
                 result
             }
@@ -95,8 +108,13 @@ impl<'a> AuditArchive<'a> {
         Self { storage, location, trust, progress, inventory_day: None, scratch_dir }
     }
 
-    /// Adds the new records of the named HSMs, or of all. With `prune`, the HSMs then delete them.
-    pub fn round(&mut self, client: &impl AuditLogAccess, named: &[String], prune: bool) -> Result {
+    /// Adds the new records of the named HSMs, or of all.
+    pub fn round(
+        &mut self,
+        client: &impl AuditLogAccess,
+        named: &[String],
+        pruning: Pruning<'_>,
+    ) -> Result {
         let cluster = client.cluster_id();
         let names = self.names(&cluster)?;
         let hsms = export::hsms(client, named)?;
@@ -112,7 +130,7 @@ impl<'a> AuditArchive<'a> {
         let mut failed = Vec::new();
         for (hsm, status) in hsms.iter().zip(export::signed_together(client, &hsms)) {
             if let Err(error) =
-                status.and_then(|status| self.add(client, &cluster, &names, status, prune))
+                status.and_then(|status| self.add(client, &cluster, &names, status, pruning))
             {
                 failed.push(format!("{hsm}: {error}"));
             }
@@ -140,7 +158,7 @@ impl<'a> AuditArchive<'a> {
         cluster: &str,
         names: &[String],
         mut status: AuditStatusReply,
-        prune: bool,
+        pruning: Pruning<'_>,
     ) -> Result {
         let prefix = format!("{}_{}_", status.hsm_id, short(&status.chain_id));
         let first_missing = |names: &[String]| {
@@ -178,14 +196,12 @@ impl<'a> AuditArchive<'a> {
         self.progress.line(format_args!("{}: verified", self.location.join(&name)));
         self.progress
             .push("files", verify::file_facts(self.location.join(&name).to_string(), &report));
-        if prune {
+        if let Pruning::Prune(reason) = pruning {
             let VerifyReport { hsm_id, chain_id, end, .. } = report;
-            client.prune_audit(PruneAudit {
-                hsm_id,
-                chain_id,
-                sequence: end.sequence,
-                hash: end.hash.to_vec(),
-            })?;
+            client.prune_audit(
+                PruneAudit { hsm_id, chain_id, sequence: end.sequence, hash: end.hash.to_vec() },
+                reason,
+            )?;
         }
         Ok(())
     }

@@ -123,7 +123,7 @@ fn create(path: &Path) -> Result<BufWriter<File>> {
 pub fn prune(
     client: &impl AuditLogAccess,
     trust: &TrustAnchors,
-    files: &[PathBuf],
+    (files, reason): (&[PathBuf], Option<&str>),
     progress: &Progress,
 ) -> Result {
     let mut reports: Vec<VerifyReport> = Vec::new();
@@ -148,12 +148,15 @@ pub fn prune(
     }
     for (path, report) in files.iter().zip(reports) {
         let last = report.end;
-        client.prune_audit(PruneAudit {
-            hsm_id: report.hsm_id.clone(),
-            chain_id: report.chain_id.clone(),
-            sequence: last.sequence,
-            hash: last.hash.to_vec(),
-        })?;
+        client.prune_audit(
+            PruneAudit {
+                hsm_id: report.hsm_id.clone(),
+                chain_id: report.chain_id.clone(),
+                sequence: last.sequence,
+                hash: last.hash.to_vec(),
+            },
+            reason,
+        )?;
         progress.push("files", verify::file_facts(path, &report));
         progress.line(format_args!(
             "{} has deleted its records up to {}; keep {}, which is now their only copy",

@@ -1,8 +1,10 @@
 //! Access to HSMs' audit logs: a logged-in client has it for the cluster, and a server's supervisor for its own HSM.
 
-use strongroom_client::Client;
+use strongroom_client::{CallOptions, Client};
 use strongroom_provisioner::Result;
-use strongroom_wire::message::{AuditRecord, AuditStatusReply, PruneAudit};
+use strongroom_wire::message::{
+    AuditRecord, AuditStatusReply, Operation, PruneAudit, RequestIntent,
+};
 
 /// The operations on audit logs. Each is that of [`Client`] with the same name.
 pub trait AuditLogAccess {
@@ -21,8 +23,8 @@ pub trait AuditLogAccess {
     /// Records from `from` on, as many as one reply holds.
     fn audit_records(&self, hsm_id: &str, from: u64) -> Result<Vec<AuditRecord>>;
 
-    /// Deletes records up to a checkpoint.
-    fn prune_audit(&self, request: PruneAudit) -> Result;
+    /// Deletes records up to a checkpoint. With a `reason` it files a quorum request if it needs one, and waits.
+    fn prune_audit(&self, request: PruneAudit, reason: Option<&str>) -> Result;
 }
 
 impl AuditLogAccess for Client {
@@ -46,7 +48,13 @@ impl AuditLogAccess for Client {
         Ok(Client::audit_records(self, hsm_id, from)?)
     }
 
-    fn prune_audit(&self, request: PruneAudit) -> Result {
-        Ok(Client::prune_audit(self, request)?)
+    fn prune_audit(&self, request: PruneAudit, reason: Option<&str>) -> Result {
+        let Some(reason) = reason else { return Ok(Client::prune_audit(self, request)?) };
+        let options = CallOptions {
+            intent: Some(RequestIntent { reason: reason.to_owned(), ..RequestIntent::default() }),
+            wait: Some(|line| eprintln!("{}", strongroom_files::escape::line(line))),
+            ..CallOptions::default()
+        };
+        Ok(self.call_with(0, Operation::PruneAudit(request), options).map(drop)?)
     }
 }

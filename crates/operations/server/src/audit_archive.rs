@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use strongroom_audit::TrustAnchors;
 use strongroom_audit_tools::AuditLogAccess;
-use strongroom_audit_tools::archive::AuditArchive;
+use strongroom_audit_tools::archive::{AuditArchive, Pruning};
 use strongroom_client::{Call, UnexpectedReply, read_audit_records};
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::{Error, Progress, Result};
@@ -91,7 +91,8 @@ impl AuditSchedule {
         let hsm = server.connect(claimed)?;
         hsm.set_timeout(REQUEST_TIMEOUT)?;
         let log = OwnAuditLog { claimed, hsm: RefCell::new(hsm) };
-        let result = archive.round(&log, &[], prune);
+        let result =
+            archive.round(&log, &[], if prune { Pruning::Prune(None) } else { Pruning::Keep });
         self.inventory_day = archive.inventory_day;
         result
     }
@@ -158,7 +159,7 @@ impl AuditLogAccess for OwnAuditLog<'_> {
         Ok(read_audit_records(hsm_id, from, |request| self.read_audit(request))?)
     }
 
-    fn prune_audit(&self, request: PruneAudit) -> Result {
+    fn prune_audit(&self, request: PruneAudit, _reason: Option<&str>) -> Result {
         Ok(Call::prune_audit(self, request)?)
     }
 }

@@ -112,6 +112,7 @@ fn requirement(operation: &AdminOperation) -> Option<(CallerRole, Option<String>
         Op::ConfirmClock(_) => (Owner, "confirm-clock", ""),
         Op::UnlockAdmin(it) => (Owner, "unlock-admin", it.admin.as_ref().map_or("", |it| &it.name)),
         Op::ResetAdminPassword(it) => (Owner, "reset-admin-password", &*it.name),
+        Op::ReplaceAdminKey(it) => (Owner, "replace-signing-key", &*it.name),
         Op::ResetGatewayUser(it) => (Owner, "reset-gateway-user", &*it.name),
         Op::SetOwnership(it) => (Owner, &*it.action, ""),
         Op::OwnAuditLog(_)

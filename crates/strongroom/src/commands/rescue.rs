@@ -48,6 +48,9 @@ pub(crate) struct RescueOptions {
     backup: BackupOptions,
     #[command(flatten)]
     keys: SearchOptions,
+    /// Also give a key that is still in the cluster its earlier usages, dates, mechanisms, networks, modifiable and destroyable
+    #[arg(long)]
+    restore_settings: bool,
     /// Show what would come back, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -74,7 +77,12 @@ pub(crate) struct RescueOptions {
 impl SearchOptions {
     fn message(&self, is_rescue: bool) -> KeySearch {
         let labels = self.label.iter().map(|label| label.clone().into_bytes()).collect();
-        KeySearch { labels, handles: self.key_reference.clone(), is_rescue }
+        KeySearch {
+            labels,
+            handles: self.key_reference.clone(),
+            is_rescue,
+            restores_settings: false,
+        }
     }
 }
 
@@ -166,9 +174,15 @@ fn rescue_from(
     prompts: &TerminalPrompts,
     options: &RescueOptions,
 ) -> Result {
-    let search =
-        || key_search::search(&session.dir, Some(&session.kit), file, options.keys.message(true));
+    let wanted =
+        || KeySearch { restores_settings: options.restore_settings, ..options.keys.message(true) };
+    let search = || key_search::search(&session.dir, Some(&session.kit), file, wanted());
     let found = search()?;
+    if options.restore_settings && found.keys.iter().any(|key| key.has_other_settings.is_none()) {
+        bail!(
+            "--restore-settings needs version 0.6.0 on all servers: run `strongroom upgrade` first"
+        );
+    }
     json_output::set(json!({
         "dry-run": options.dry_run,
         "rescued": false,
@@ -189,6 +203,16 @@ fn rescue_from(
         print(format_args!("  {}: {}", describe(key), presence(key)));
         let notes = key.notes.iter().cloned().chain(key.records.iter().filter_map(describe_record));
         notes.for_each(|note| print(format_args!("    {}", escape::line(&note))));
+        if key.has_other_settings() {
+            let outcome = if options.restore_settings {
+                "it gets the backup's"
+            } else {
+                "--restore-settings gives it the backup's"
+            };
+            print(format_args!(
+                "    its usages, policy, modifiable or destroyable have changed since: {outcome}"
+            ));
+        }
         if key.presence() == KeyPresence::Live && key.label.starts_with(b"kms:") {
             print(
                 "    its state, aliases and grants stay as they are now: if it is unusable, see CancelKeyDeletion, EnableKey and CreateAlias",
@@ -213,9 +237,12 @@ fn rescue_from(
                 "nothing was rescued: the `user` quorum needs {required} admins. Add --request REASON, or --approval FILE"
             );
         }
-        prompts.confirm(
-            "Rescue the missing keys as shown, with the rights and counts that they had then?",
-        )?;
+        prompts.confirm(match with(KeyPresence::Missing).next() {
+            Some(_) => {
+                "Rescue the missing keys as shown, with the rights and counts that they had then?"
+            }
+            None => "Restore these keys' settings?",
+        })?;
         let parcel = if found.is_parcel_withheld {
             key_search::record_ordinary_server(session)?;
             search()?.parcel
@@ -232,6 +259,11 @@ fn rescue_from(
             let moved = (key.present_handle != key.handle)
                 .then(|| format!(", under the new handle {:#018x}", key.present_handle));
             print(format_args!("rescued {}{}", describe(key), moved.unwrap_or_default()));
+        }
+        for key in
+            found.keys.iter().filter(|key| options.restore_settings && key.has_other_settings())
+        {
+            print(format_args!("restored the settings of {}", describe(key)));
         }
     } else {
         print("Nothing was changed.");
@@ -311,6 +343,7 @@ fn key_facts(key: &FoundKey) -> Value {
         },
         "present-key-reference": reference(key.present_handle),
         "notes": key.notes,
+        "settings-differ": key.has_other_settings,
     })
 }
 

@@ -1,14 +1,17 @@
-//! `strongroom unlock`: the owner lets an admin who is locked out log in again.
+//! `strongroom unlock`: the owner lets an admin who is locked out log in again, or approve again.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
+use strongroom_crypto::Hash;
+use strongroom_files::hex;
 use strongroom_owner::OwnerSecret;
 use strongroom_provisioner::admin::ownership_of;
 use strongroom_provisioner::directory::{clusters, read_file};
 use strongroom_provisioner::reconcile::members;
-use strongroom_provisioner::{Result, bail, certificates};
+use strongroom_provisioner::{Error, Result, bail, certificates};
+use strongroom_vault::level::HAS_DUAL_CONTROL;
 use strongroom_wire::admin::UnlockAdmin;
 
 use super::prompts::read_secret;
@@ -31,6 +34,12 @@ pub(crate) struct UnlockOptions {
     /// A file whose first line is that password [default: ask]
     #[arg(long, value_name = "FILE", requires = "reset_password", conflicts_with_all = ["sign_with", "signature"])]
     new_password_file: Option<PathBuf>,
+    /// On servers: replace the admin's lost signing key with this public key instead. It needs the admin's password, and ends MFA
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["sign_with", "signature", "reset_password"])]
+    replace_key: Option<PathBuf>,
+    /// A file whose first line is the admin's present password [default: ask]
+    #[arg(long, value_name = "FILE", requires = "replace_key", conflicts_with_all = ["sign_with", "signature", "reset_password"])]
+    admin_password_file: Option<PathBuf>,
     #[command(flatten)]
     region: ClusterOptions,
 }
@@ -39,6 +48,9 @@ pub(crate) struct UnlockOptions {
 pub(crate) fn run(options: &UnlockOptions) -> Result {
     if options.reset_password {
         return reset_password(options);
+    }
+    if let Some(file) = &options.replace_key {
+        return replace_key(options, file);
     }
     let target = options.region.open_as_owner(&options.region.prompts())?;
     let region = clusters::default(target.dir())?;
@@ -89,6 +101,31 @@ fn reset_password(options: &UnlockOptions) -> Result {
     json_output::set(json!({ "name": name, "password-reset": true }));
     print_result(format_args!(
         "{name} has the new password, and its logins have ended. Its keys for MFA and approvals are unchanged."
+    ));
+    Ok(())
+}
+
+fn replace_key(options: &UnlockOptions, file: &Path) -> Result {
+    let public_key = strongroom_cli::read_public_key(file).map_err(Error::Usage)?;
+    let hash = format!("sha256:{}", hex(&Hash::Sha256.digest(&public_key)));
+    let session = options.region.open_session(&options.region.prompts())?;
+    let (name, file) = (options.name.to_ascii_lowercase(), options.admin_password_file.as_deref());
+    let (mut hsm, status) =
+        members::connect_to_leader(&session.dir, &session.dir.description()?.serving())?;
+    if status.level < HAS_DUAL_CONTROL {
+        bail!("--replace-key needs cluster level {HAS_DUAL_CONTROL}: see `strongroom upgrade`");
+    }
+    let password = read_secret(
+        OwnerSecret::AdminPassword,
+        false,
+        file,
+        (&format!("password of {name}"), "--admin-password-file"),
+    )?;
+    hsm.replace_admin_key(&session.kit, (&name, password.as_bytes()), public_key)?;
+    json_output::set(json!({ "name": name, "password-reset": false, "key": hash }));
+    print_result(format_args!(
+        "{name} now approves with the key {hash}, and has no MFA. Keys that name {name} as an approver keep the old key until \
+         `cloudhsm-cli key set-approvers --renew-keys`."
     ));
     Ok(())
 }

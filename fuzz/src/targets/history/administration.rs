@@ -2,6 +2,7 @@
 
 use strongroom_vault::lifecycle::LifecycleCommand;
 use strongroom_vault::limits::LOGIN_FAILURES_MAX;
+use strongroom_vault::requests::{AdminKey, RequestCommand};
 use strongroom_vault::{
     Actor, AuditHead, AuditPolicy, Command, LoginId, NodeId, PasswordVerifier, Quota, Role,
     SecurityDomain, ShareHolder,
@@ -107,13 +108,23 @@ impl History {
     /// Ends the admin's logins.
     fn owner_commands(&mut self) {
         let (user, epoch) = self.user("admin");
-        for _ in 0..LOGIN_FAILURES_MAX {
-            self.must(
-                Actor::Anonymous,
-                Command::ChargeLogin { name: "admin".to_owned(), role: Role::Admin },
-            );
+        // An Ed25519 key.
+        let public_key =
+            [&b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00"[..], &[9; 32]].concat();
+        let key = |epoch| AdminKey { user, epoch, public_key: public_key.clone() };
+        self.must(Actor::System, RequestCommand::ReplaceKey(key(epoch)).into());
+        for unlock in [
+            RequestCommand::UnlockByKey(key(epoch + 1)).into(),
+            Command::UnlockAdmin { user, epoch: epoch + 2 },
+        ] {
+            for _ in 0..LOGIN_FAILURES_MAX {
+                self.must(
+                    Actor::Anonymous,
+                    Command::ChargeLogin { name: "admin".to_owned(), role: Role::Admin },
+                );
+            }
+            self.must(Actor::System, unlock);
         }
-        self.must(Actor::System, Command::UnlockAdmin { user, epoch });
         self.must(Actor::System, Command::ResetAdminPassword { user, verifier: verifier() });
         let set = Command::SetOwnership {
             previous: Vec::new(),

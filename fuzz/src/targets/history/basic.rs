@@ -4,7 +4,9 @@ use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use strongroom_vault::lifecycle::{LifecycleCommand, NewOwner};
 use strongroom_vault::quorum::{Service, SignerChange, SignerKey};
-use strongroom_vault::requests::{QuorumScope, RequestCommand, RequestTerms, signed_message};
+use strongroom_vault::requests::{
+    QuorumScope, RequestCommand, RequestTerms, denial_message, signed_message,
+};
 use strongroom_vault::{
     Actor, Command, Endorsement, Handle, JoinPolicy, KeyPermissions, LoginId, Member,
     NamedApprovers, NewObject, NodeId, ObjectId, ObjectMetadata, Outcome, Personality, Role,
@@ -166,6 +168,7 @@ impl History {
                 scopes: [QuorumScope { service: Service::KeyManagement, key }].into(),
                 removed_users: [user].into(),
                 expires_ms,
+                effects: None,
             };
             self.must(owner, RequestCommand::File(terms).into());
         }
@@ -177,6 +180,9 @@ impl History {
         let command = Box::new(RequestCommand::SetApprovers { key, approvers }.into());
         self.must(owner, Command::Requested { id: 1, arguments_hash, command });
         self.must(admin, RequestCommand::Deny(2).into());
+        let (public_key, signature) =
+            (spki(&keys[0]), keys[0].sign(&denial_message(statement)).as_ref().to_vec());
+        self.must(admin, RequestCommand::DenySigned { id: 2, public_key, signature }.into());
         self.must(owner, RequestCommand::Cancel(3).into());
         self.must(Actor::System, RequestCommand::Expire(4).into());
         self.must(admin, RequestCommand::SetEnforcement(false).into());
@@ -187,7 +193,12 @@ impl History {
         let signer = Ed25519KeyPair::from_seed_unchecked(&[role as u8; 32]).expect("a seed");
         let approval_data = self.generate_token(actor, Service::Registration);
         let signature = signer.sign(&approval_data).as_ref().to_vec();
-        let key = SignerKey { public_key: spki(&signer), approval_data, signature };
+        let key = SignerKey {
+            public_key: spki(&signer),
+            approval_data,
+            signature,
+            endorsement: Vec::new(),
+        };
         let (name, change) = (name.to_owned(), SignerChange::Register { key, mfa: false });
         self.must(actor, Command::ChangeSigner { name, role, verifier: None, change });
         signer

@@ -133,7 +133,10 @@ impl History {
         self.must(admin, LifecycleCommand::SetDeletionPolicy { keep_seconds: 60 }.into());
         self.must(owner, Command::DestroyObject { handle });
         self.must(admin, LifecycleCommand::Purge { keys: vec![handle] }.into());
-        self.must(admin, LifecycleCommand::Rescue { set, blobs: vec![vec![1]] }.into());
+        self.must(
+            admin,
+            LifecycleCommand::Rescue { set, blobs: vec![vec![1]], settings: Vec::new() }.into(),
+        );
     }
 
     /// A key arrives from another cluster, and then its second version.

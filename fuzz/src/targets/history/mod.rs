@@ -166,7 +166,16 @@ impl History {
 
     fn create_user(&mut self, admin: Actor, name: &str) {
         let (name, role) = (name.to_owned(), Role::CryptoUser);
-        self.must(admin, Command::CreateUser { name, role, verifier: verifier(), factor: None });
+        self.must(
+            admin,
+            Command::CreateUser {
+                name,
+                role,
+                verifier: verifier(),
+                factor: None,
+                signing_key: None,
+            },
+        );
     }
 
     fn add_hsm(&mut self, number: u8) {

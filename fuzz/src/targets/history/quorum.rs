@@ -34,6 +34,7 @@ pub(super) fn history() -> History {
             role,
             verifier: verifier(),
             factor: Some(key),
+            signing_key: None,
         },
     );
     history.must(
@@ -79,7 +80,12 @@ impl History {
         let approval_data = self.generate_token(actor, Service::Registration);
         let public_key =
             signer.public_key().as_der().expect("a public key encodes").as_ref().to_vec();
-        SignerKey { public_key, signature: sign(signer, &approval_data), approval_data }
+        SignerKey {
+            public_key,
+            signature: sign(signer, &approval_data),
+            approval_data,
+            endorsement: Vec::new(),
+        }
     }
 }
 

@@ -9,7 +9,8 @@ for name in admin2 alice bob carol erin; do
 done
 openssl genrsa -out approver.key 2048
 ln -s approver.key admin.key
-for service in user quorum; do as admin cloudhsm-cli quorum token-sign set-quorum-value --service $service --value 2; done
+openssl genpkey -algorithm ed25519 | openssl pkey -pubout -out dana.pub
+for service in user cluster quorum; do as admin cloudhsm-cli quorum token-sign set-quorum-value --service $service --value 2; done
 @ register --sign-with
 as admin run
 @ user create
@@ -17,7 +18,7 @@ passwords() { printf '%s\n' dana-password dana-password; }
 if [ -e filed ]; then as admin run < <(passwords); elif as admin run < <(passwords); then exit 1; fi
 touch filed
 @ request list
-as admin2 run | grep 'who gets a vote'
+as admin2 run | grep 'who votes with the key'
 @ request approve
 as admin run <<< yes
 mute

@@ -74,6 +74,11 @@ impl CloudHsmMgmtUtil {
         let pem = file["PublicKey"].as_str().unwrap_or_default();
         let public_key = strongroom_files::key::public(pem.as_bytes())
             .map_err(|why| usage!("Invalid PublicKey in the 2FA file: {why}"))?;
-        Ok(SignerKey { public_key, approval_data: token.approval_data, signature })
+        Ok(SignerKey {
+            public_key,
+            approval_data: token.approval_data,
+            signature,
+            endorsement: Vec::new(),
+        })
     }
 }

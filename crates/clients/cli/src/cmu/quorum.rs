@@ -199,6 +199,7 @@ pub(super) fn register(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
         public_key: public_key(Path::new(key))?,
         approval_data: small(Path::new(token))?.to_vec(),
         signature: binary(Path::new(signature))?,
+        endorsement: Vec::new(),
     };
     if !cmu.confirm()? {
         return Ok(());

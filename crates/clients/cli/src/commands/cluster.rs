@@ -34,7 +34,7 @@ pub(super) fn run(
         }
         ClusterCommand::JoinPolicy(JoinPolicyCommand::Set(args)) => set_policy(session, args),
         ClusterCommand::Join(JoinCommand::List) => waiting(session),
-        ClusterCommand::Join(JoinCommand::Approve { fingerprint }) => {
+        ClusterCommand::Join(JoinCommand::Approve { fingerprint, .. }) => {
             let fingerprint = fingerprint.to_vec();
             session.approve_join(ApproveJoin { fingerprint })?;
             Ok(message("HSM approved"))

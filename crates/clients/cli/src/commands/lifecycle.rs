@@ -278,9 +278,14 @@ pub(super) fn undelete_user(
         password,
     })?;
     let signer = Some(deleted.signer).filter(|it| !it.is_empty());
-    Ok(json!({
+    let mut data = json!({
         "username": new_name,
         "role": users::role_name(user.role.wire()),
         "not-restored": { "bindings": deleted.bindings, "approval-key": signer },
-    }))
+    });
+    if !deleted.approved_keys.is_empty() {
+        data["earlier-key-votes-again-for"] =
+            deleted.approved_keys.into_iter().map(KeyAttributes::reference_of).collect();
+    }
+    Ok(data)
 }

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use strongroom_client::Call as _;
-use strongroom_vault::quorum;
+use strongroom_vault::{quorum, requests};
 use strongroom_wire::message::{
-    ChangeMfa, DeleteQuorumTokens, GenerateQuorumToken, QuorumService, QuorumValuesReply,
-    RegisterQuorumKey, SetQuorumValue, SetTokenTimeouts, SignerKey,
+    ChangeMfa, DeleteQuorumTokens, GenerateQuorumToken, MfaChallenge, QuorumService,
+    QuorumValuesReply, RegisterQuorumKey, SetQuorumValue, SetTokenTimeouts, SignerKey, UnlockByKey,
 };
 
 use super::signing_key::{SignaturePurpose, SigningKey};
@@ -115,7 +115,8 @@ pub(super) fn register(
     command: &RegisterCommand,
     prompt: &mut dyn PasswordPrompt,
 ) -> Result<Value> {
-    let RegisterCommand::Register { sign_with, public_key, signed_token } = command;
+    let RegisterCommand::Register { sign_with, public_key, signed_token, present_key, .. } =
+        command;
     let key = match (sign_with, public_key, signed_token) {
         (Some(name), ..) => {
             let key = SigningKey::open(name, prompt)?;
@@ -129,7 +130,12 @@ pub(super) fn register(
                 return Err(Error::UnexpectedReply("GenerateQuorumToken"));
             }
             let signature = key.sign(SignaturePurpose::Token, &approval_data)?;
-            SignerKey { public_key: key.public_key, approval_data, signature }
+            SignerKey {
+                public_key: key.public_key,
+                approval_data,
+                signature,
+                ..SignerKey::default()
+            }
         }
         (None, Some(public_key), Some(token)) => {
             tokens::read_registration(token, files::public_key(public_key)?)?
@@ -137,13 +143,45 @@ pub(super) fn register(
         _ => bail!("Give --sign-with, or --public-key and --signed-token"),
     };
     let fingerprint = request_words::fingerprint(&key.public_key);
-    session.register_quorum_key(RegisterQuorumKey { key: Some(key) })?;
+    session.register_quorum_key(RegisterQuorumKey {
+        key: Some(endorsed(key, present_key.as_deref(), prompt)?),
+    })?;
     let (name, role) = session.user().ok_or_else(|| usage!("Not logged in"))?;
     let mut shown = json!({ "username": name, "role": users::role_name(role.wire()) });
     if sign_with.is_some() {
         shown["key"] = json!(fingerprint);
     }
     Ok(shown)
+}
+
+/// A new key with the signature of the user's present one, if that is given.
+fn endorsed(
+    mut key: SignerKey,
+    present_key: Option<&str>,
+    prompt: &mut dyn PasswordPrompt,
+) -> Result<SignerKey> {
+    if let Some(name) = present_key {
+        let message = requests::endorsed_message(&key.approval_data, &key.public_key);
+        key.endorsement =
+            SigningKey::open(name, prompt)?.sign(SignaturePurpose::Request, &message)?;
+    }
+    Ok(key)
+}
+
+/// `user unlock`
+pub(super) fn unlock(
+    session: &mut Session,
+    name: &str,
+    sign_with: &str,
+    prompt: &mut dyn PasswordPrompt,
+) -> Result<Value> {
+    let (key, user) = (SigningKey::open(sign_with, prompt)?, name.to_owned());
+    let wanted =
+        MfaChallenge { user: user.clone(), is_for_unlock: true, ..MfaChallenge::default() };
+    let challenge = session.mfa_challenge(wanted)?.approval_data;
+    let signature = key.sign(SignaturePurpose::Request, &requests::unlock_message(&challenge))?;
+    session.unlock_by_key(UnlockByKey { user, challenge, signature })?;
+    Ok(json!({ "username": name, "role": "admin", "locked": "false" }))
 }
 
 /// `user change-mfa token-sign`
@@ -162,7 +200,8 @@ pub(super) fn change_mfa(
             let signature = sign_factor(prompt, token, &approval_data)?;
             let public_key = asked_path(prompt, "Enter public key PEM file path:", Path::new(""))?;
             let public_key = files::public_key(&public_key)?;
-            Some(SignerKey { public_key, approval_data, signature })
+            let key = SignerKey { public_key, approval_data, signature, ..SignerKey::default() };
+            Some(endorsed(key, args.present_key.as_deref(), prompt)?)
         }
     };
     let password = change_password.as_ref().map(|password| password.as_bytes().to_vec());

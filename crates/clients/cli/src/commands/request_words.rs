@@ -157,7 +157,9 @@ fn key_change(operation: &Operation, key: &dyn Fn(u64) -> String) -> Option<Stri
                 it.cluster_id
             )
         }
-        Operation::InsertMasked(_) => "takes in keys or a user from a clone or a backup".to_owned(),
+        Operation::InsertMasked(_) => {
+            "takes in keys, settings or a user from a clone or a backup".to_owned()
+        }
         Operation::UndeleteKeys(it) => {
             format!("brings back the deleted {}{}", keys(&it.ids), duplicates(it.allow_duplicates))
         }
@@ -167,22 +169,24 @@ fn key_change(operation: &Operation, key: &dyn Fn(u64) -> String) -> Option<Stri
 }
 
 fn user_change(operation: &Operation) -> Option<String> {
-    let vote = |role| if role == Role::Admin { ", who gets a vote" } else { "" };
     let and =
         |is_done: bool, what: &str| if is_done { format!(", and {what}") } else { String::new() };
     Some(match operation {
         Operation::CreateUser(it) => {
-            let key = it
-                .key
-                .as_ref()
-                .map(|key| format!(", with the MFA key {}", fingerprint(&key.public_key)));
-            format!(
-                "creates {}{}{}",
-                user(&it.user, it.role()),
-                vote(it.role()),
-                key.unwrap_or_default()
-            )
+            let key = match (&it.key, &it.signing_key[..]) {
+                (Some(key), _) => format!(", with the MFA key {}", fingerprint(&key.public_key)),
+                (None, []) if it.role() == Role::Admin => {
+                    ", who gets a vote with a signing key".to_owned()
+                }
+                (None, []) => String::new(),
+                (None, key) => format!(", who votes with the key {}", fingerprint(key)),
+            };
+            format!("creates {}{key}", user(&it.user, it.role()))
         }
+        Operation::RegisterQuorumKey(it) => format!(
+            "registers the signing key {}. Whoever holds that key gets this user's vote",
+            fingerprint(&it.key.as_ref()?.public_key)
+        ),
         Operation::DeleteUser(it) => format!("deletes {}", user(&it.user, it.role())),
         Operation::TransferAndDeleteUser(it) => format!(
             "deletes {}, and gives all its keys to {:?}{}",
@@ -192,10 +196,9 @@ fn user_change(operation: &Operation) -> Option<String> {
         ),
         Operation::UndeleteUser(it) => {
             format!(
-                "brings back {} with its shares, under the name {:?}{}",
+                "brings back {} with its shares, under the name {:?}",
                 user(&it.user, it.role()),
-                it.new_name,
-                vote(it.role())
+                it.new_name
             )
         }
         Operation::ChangePassword(it) => format!(
@@ -267,8 +270,7 @@ fn user_change(operation: &Operation) -> Option<String> {
     })
 }
 
-const TAKEOVER: &str =
-    "The requester can then act and vote as that user, except for keys with named approvers";
+const TAKEOVER: &str = "The requester can then act as that user";
 
 fn cluster_change(operation: &Operation) -> Option<String> {
     let holders = |keys: &[Vec<u8>]| join(keys.iter().map(|key| fingerprint(key)));
@@ -288,7 +290,7 @@ fn cluster_change(operation: &Operation) -> Option<String> {
             )
         }
         Operation::EnforceRequests(it) if it.enforced => {
-            "turns quorum tokens off, and makes deleting a key need its quorum".to_owned()
+            "turns quorum tokens off, ties votes to these signing keys, and makes deleting a key need its quorum".to_owned()
         }
         Operation::EnforceRequests(_) => {
             "turns quorum tokens on again, whose approvers don't see the operation".to_owned()
@@ -313,6 +315,13 @@ fn cluster_change(operation: &Operation) -> Option<String> {
                 it.approvals
             ),
         },
+        Operation::ApproveJoin(it) => {
+            format!("lets the HSM with the fingerprint {} join, and so get every key", hex(&it.fingerprint))
+        }
+        Operation::PruneAudit(it) => format!(
+            "ERASES the records up to {} from the audit log of {:?}. Check with `strongroom audit verify` that you can read a copy of them",
+            it.sequence, it.hsm_id
+        ),
         Operation::SetCutOffPolicy(it) if it.seconds == u64::MAX => {
             "lets an HSM that is cut off use keys for ever".to_owned()
         }

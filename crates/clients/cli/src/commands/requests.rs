@@ -7,7 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use strongroom_client::Call;
 use strongroom_files::{hex, json, pem};
-use strongroom_vault::requests::signed_message;
+use strongroom_vault::requests::{denial_message, signed_message};
 use strongroom_wire::message::{
     ApproveRequest, CancelRequest, DenyRequest, EnforceRequests, ListRequests, RequestInfo,
 };
@@ -78,8 +78,16 @@ pub(super) fn run(
             }
             progress_after(session, id)
         }
-        RequestCommand::Deny { id } => {
-            session.deny_request(DenyRequest { id: *id })?;
+        RequestCommand::Deny { id, sign_with } => {
+            let mut denial = DenyRequest { id: *id, ..DenyRequest::default() };
+            if let Some(name) = sign_with {
+                let (statement, key) =
+                    (find(session, *id)?.statement, SigningKey::open(name, prompt)?);
+                denial.signature =
+                    key.sign(SignaturePurpose::Request, &denial_message(&statement))?;
+                denial.public_key = key.public_key;
+            }
+            session.deny_request(denial)?;
             Ok(json!({ "id": id, "status": "denied" }))
         }
         RequestCommand::Cancel { id } => {

@@ -147,6 +147,12 @@ pub(crate) fn shown(rules: &KeyRules) -> Map<String, Value> {
         let next = times::shown(rules.rotate_at_ms);
         all.insert("rotation".to_owned(), json!({ "every": every, "next": next }));
     }
+    if rules.transferred_ms != 0 {
+        all.insert(
+            "transferred".to_owned(),
+            json!({ "from": rules.transferred_from, "time": times::shown(rules.transferred_ms) }),
+        );
+    }
     all
 }
 

@@ -201,6 +201,7 @@ pub(super) fn read_registration(path: &Path, public_key: Vec<u8>) -> Result<Sign
         public_key,
         approval_data: bytes(path, token, "approval_data")?,
         signature: bytes(path, token, "signed")?,
+        endorsement: Vec::new(),
     })
 }
 

@@ -2,12 +2,13 @@
 
 use serde_json::{Map, Value, json};
 use strongroom_client::Call as _;
+use strongroom_vault::level::HAS_DUAL_CONTROL;
 use strongroom_wire::message::{
     ChangePassword, CreateUser, DeleteUser, DisablePassword, Role, RotatePassword,
     TransferAndDeleteUser,
 };
 
-use super::{PasswordPrompt, Session, asked, lifecycle, quorum, workloads};
+use super::{PasswordPrompt, Session, asked, files, lifecycle, quorum, request_words, workloads};
 use crate::error::{Result, usage};
 use crate::grammar::{ChangeMfaCommand, ChangeQuorumCommand, Credentials, UserArg, UserCommand};
 use crate::times;
@@ -20,11 +21,32 @@ pub(super) fn run(
 ) -> Result<Value> {
     match command {
         UserCommand::List => Ok(json!({ "users": all(session, false)? })),
-        UserCommand::Create { credentials: Credentials { user, password }, .. } => {
+        UserCommand::Create { credentials: Credentials { user, password }, public_key, .. } => {
+            let (signing_key, mut shown) =
+                (public_key.as_deref().map(files::public_key).transpose()?, shown(user));
+            if let Some(key) = &signing_key {
+                // An older HSM would create the user without it.
+                if session.quorum_values()?.level < HAS_DUAL_CONTROL {
+                    return Err(usage!(
+                        "--public-key needs cluster level {HAS_DUAL_CONTROL}: finish the upgrade with `strongroom upgrade --raise`"
+                    ));
+                }
+                shown["key"] = json!(request_words::fingerprint(key));
+            }
             let password = asked(password, prompt, true)?.as_bytes().to_vec();
-            let (name, role) = (user.username.clone(), user.role.wire().into());
-            session.create_user(CreateUser { user: name, role, password, key: None })?;
-            Ok(shown(user))
+            let (name, role, signing_key) =
+                (user.username.clone(), user.role.wire().into(), signing_key.unwrap_or_default());
+            session.create_user(CreateUser {
+                user: name,
+                role,
+                password,
+                key: None,
+                signing_key,
+            })?;
+            Ok(shown)
+        }
+        UserCommand::Unlock { username, sign_with } => {
+            quorum::unlock(session, username, sign_with, prompt)
         }
         UserCommand::ChangePassword { credentials, keep_previous: Some(seconds), .. } => {
             let Credentials { user, password } = credentials;

@@ -141,6 +141,8 @@ pub(crate) enum JoinCommand {
         /// The SHA-256 of its device key, in hexadecimal.
         #[arg(long, value_name = "HEX", value_parser = fingerprint)]
         fingerprint: [u8; 32],
+        #[command(flatten)]
+        request: super::RequestArgs,
     },
 }
 

@@ -117,7 +117,9 @@ impl Command {
     /// Whether the command runs as a logged-in user.
     pub(crate) fn needs_login(&self) -> bool {
         match self {
-            Self::Login { .. } | Self::Logout | Self::User(UserCommand::List) => false,
+            Self::Login { .. }
+            | Self::Logout
+            | Self::User(UserCommand::List | UserCommand::Unlock { .. }) => false,
             Self::Cluster(command) => command.needs_login(),
             Self::Quorum(QuorumCommand::TokenSign(command)) => command.needs_login(),
             Self::Quorum(QuorumCommand::Request(RequestCommand::Sign { .. })) => false,
@@ -147,7 +149,11 @@ impl Command {
             Self::Key(
                 KeyCommand::Delete { request, .. }
                 | KeyCommand::SetApprovers(SetApproversArgs { request, .. }),
-            ) => {
+            )
+            | Self::User(UserCommand::ChangeQuorum(ChangeQuorumCommand::TokenSign(
+                RegisterCommand::Register { request, .. },
+            )))
+            | Self::Cluster(ClusterCommand::Join(JoinCommand::Approve { request, .. })) => {
                 return (Vec::new(), Some(request));
             }
             Self::Key(KeyCommand::Wrap(command)) => {
@@ -208,6 +214,9 @@ pub(crate) enum UserCommand {
     Create {
         #[command(flatten)]
         credentials: Credentials,
+        /// The public half of the user's key for approvals: P-256, P-384, Ed25519 or RSA-2048.
+        #[arg(long, value_name = "FILE")]
+        public_key: Option<PathBuf>,
         #[command(flatten)]
         approval: ApprovalArg,
     },
@@ -229,6 +238,15 @@ pub(crate) enum UserCommand {
         #[arg(long, value_name = "DURATION", value_parser = crate::times::period)]
         #[arg(conflicts_with_all = ["deregister_mfa", "deregister_quorum"])]
         keep_previous: Option<u64>,
+    },
+    /// Unlock an admin whom failed logins have locked, with that admin's own key. It needs no login.
+    Unlock {
+        /// The admin.
+        #[arg(long, value_parser = |name: &str| Ok::<_, String>(name.to_lowercase()))]
+        username: String,
+        /// The admin's registered private key: a file, or a pkcs11: URI.
+        #[arg(long, value_name = "KEY")]
+        sign_with: String,
     },
     /// Change a user's second factor.
     #[command(subcommand)]
@@ -294,6 +312,7 @@ impl UserCommand {
                 Some(approval)
             }
             Self::List
+            | Self::Unlock { .. }
             | Self::ListDeleted
             | Self::Delete { .. }
             | Self::Issuer(IssuerCommand::List)

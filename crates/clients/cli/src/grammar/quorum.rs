@@ -200,6 +200,11 @@ pub(crate) enum RegisterCommand {
         /// A registration token, signed with the key.
         #[arg(long, value_name = "FILE", requires = "public_key")]
         signed_token: Option<PathBuf>,
+        /// Under enforced requests: your present key, which allows the change without the admins.
+        #[arg(long, value_name = "KEY")]
+        present_key: Option<String>,
+        #[command(flatten)]
+        request: super::RequestArgs,
     },
 }
 
@@ -227,6 +232,9 @@ pub(crate) struct ChangeMfaArgs {
     /// Use the key for quorum approvals too. This happens even without the option.
     #[arg(long)]
     pub(crate) change_quorum: bool,
+    /// Under enforced requests: your present key, which allows the change without the admins.
+    #[arg(long, value_name = "KEY", requires = "token", conflicts_with = "deregister")]
+    pub(crate) present_key: Option<String>,
     #[command(flatten)]
     pub(crate) approval: ApprovalArg,
 }

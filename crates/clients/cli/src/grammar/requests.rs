@@ -80,6 +80,9 @@ pub(crate) enum RequestCommand {
     Deny {
         /// The request's number.
         id: u32,
+        /// Your private key. Under enforced requests, you need it if the request takes somebody's vote or password.
+        #[arg(long, value_name = "KEY")]
+        sign_with: Option<String>,
     },
     /// Remove a request of your own.
     Cancel {

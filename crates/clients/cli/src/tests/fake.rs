@@ -234,6 +234,7 @@ impl State {
                     quorum: 1,
                     cluster: 1,
                     timeouts,
+                    level: 0,
                 }))
             }
             Operation::ListQuorumTokens(_) => Some(Outcome::QuorumTokens(QuorumTokensReply {

@@ -58,6 +58,7 @@ impl Client {
             let challenge = message::MfaChallenge {
                 user: user.to_owned(),
                 client_public_key: key.public_key(),
+                is_for_unlock: false,
             };
             let approval_data = self.session(0).mfa_challenge(challenge)?.approval_data;
             let signature = sign(&approval_data)?;

@@ -166,6 +166,7 @@ operations! {
         set_token_timeouts(SetTokenTimeouts) -> ();
         list_requests(ListRequests) -> RequestsReply;
         approve_request(ApproveRequest) -> ();
+        unlock_by_key(UnlockByKey) -> ();
         deny_request(DenyRequest) -> ();
         cancel_request(CancelRequest) -> ();
         enforce_requests(EnforceRequests) -> ();

@@ -158,6 +158,9 @@ pub struct DeletedUserInfo {
     /// Its bindings, in words.
     #[prost(string, repeated, tag = "6")]
     pub bindings: Vec<String>,
+    /// Up to 100 of the keys that name it as an approver. For these, the key that it was named with votes again.
+    #[prost(uint64, repeated, tag = "7")]
+    pub approved_keys: Vec<u64>,
 }
 
 /// Brings a deleted user back, with its shares. It needs an admin, and the `user` quorum.

@@ -191,6 +191,9 @@ pub struct QuorumValuesReply {
     /// Whether tokens are turned off, so that every quorum needs a request.
     #[prost(bool, tag = "651")]
     pub enforces_requests: bool,
+    /// The cluster's level. An HSM before version 0.6.0 leaves it out.
+    #[prost(uint32, tag = "15")]
+    pub level: u32,
 }
 
 /// The lifetimes of quorum tokens, in seconds. An admin sets them; 0 keeps a value.
@@ -225,6 +228,23 @@ pub struct SignerKey {
     #[prost(bytes = "vec", tag = "2")]
     pub approval_data: Vec<u8>,
     /// The key's signature over the approval data.
+    #[prost(bytes = "vec", tag = "3")]
+    pub signature: Vec<u8>,
+    /// Your present key's signature for this one (`docs/spec/requests.md`). Under enforced requests it replaces the `user` quorum.
+    #[prost(bytes = "vec", tag = "4")]
+    pub endorsement: Vec<u8>,
+}
+
+/// Unlocks an admin whom failed logins have locked. It needs no login.
+#[derive(Clone, PartialEq, Message)]
+pub struct UnlockByKey {
+    /// The admin.
+    #[prost(string, tag = "1")]
+    pub user: String,
+    /// The answer to an [`MfaChallenge`] with `is_for_unlock`.
+    #[prost(bytes = "vec", tag = "2")]
+    pub challenge: Vec<u8>,
+    /// By one of the admin's registered keys (`docs/spec/requests.md`).
     #[prost(bytes = "vec", tag = "3")]
     pub signature: Vec<u8>,
 }
@@ -264,6 +284,9 @@ pub struct MfaChallenge {
     /// As in [`super::Login`]: the challenge is for this client's login alone.
     #[prost(bytes = "vec", tag = "2")]
     pub client_public_key: Vec<u8>,
+    /// The challenge is for one [`UnlockByKey`] instead.
+    #[prost(bool, tag = "3")]
+    pub is_for_unlock: bool,
 }
 
 /// The signed challenge in a [`super::Login`].

@@ -207,11 +207,17 @@ pub struct ApproveRequest {
 }
 
 /// Denies a request for good. It needs one of its approvers.
-#[derive(Clone, Copy, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message)]
 pub struct DenyRequest {
     /// The request.
     #[prost(uint32, tag = "1")]
     pub id: u32,
+    /// The approver's key, if the denial is signed: SubjectPublicKeyInfo, DER.
+    #[prost(bytes = "vec", tag = "2")]
+    pub public_key: Vec<u8>,
+    /// Its signature. Under enforced requests, a request that takes somebody's vote or password needs it.
+    #[prost(bytes = "vec", tag = "3")]
+    pub signature: Vec<u8>,
 }
 
 /// Removes one of your requests.

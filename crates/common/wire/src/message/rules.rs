@@ -111,6 +111,12 @@ pub struct KeyRules {
     /// When the next version is due, in milliseconds since 1970.
     #[prost(uint64, tag = "13")]
     pub rotate_at_ms: u64,
+    /// The former owner, who may know its value, if it was transferred.
+    #[prost(string, tag = "14")]
+    pub transferred_from: String,
+    /// When that was, in milliseconds since 1970.
+    #[prost(uint64, tag = "15")]
+    pub transferred_ms: u64,
 }
 
 /// Makes the next version of a secret key, or of a pair by its private half. Only the key's owner may. The answer is

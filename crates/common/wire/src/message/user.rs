@@ -94,6 +94,9 @@ pub struct CreateUser {
     /// An MFA key that applies from the user's first login.
     #[prost(message, optional, tag = "4")]
     pub key: Option<SignerKey>,
+    /// In place of `key`: the user's key for approvals, SubjectPublicKeyInfo, DER. It needs cluster level 5.
+    #[prost(bytes = "vec", tag = "5")]
+    pub signing_key: Vec<u8>,
 }
 
 /// Remove a user.

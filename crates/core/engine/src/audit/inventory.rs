@@ -161,6 +161,7 @@ fn cluster(state: &State) -> ClusterInventory {
         cluster_quorum: quorum.cluster,
         has_quorum: state.has_any_quorum(),
         enforces_requests: state.enforces_requests(),
+        has_dual_control: state.has_dual_control(),
         mtls_enforced: state.mtls_enforced(),
         key_holders: domain.map_or(0, |domain| domain.holders.len() as u32),
         key_holders_needed: domain.map_or(0, |domain| domain.threshold),
@@ -232,6 +233,7 @@ pub(super) fn key_entry(
     let access = access.cloned().unwrap_or_default();
     let (key, (version, replaced)) = (state.key_of(*handle), state.version_of(object));
     let key_name = state.key_names(key).next().filter(|name| *name != label).unwrap_or_default();
+    let transfer = rules.and_then(|it| it.transfer.as_ref());
     Some(KeyEntry {
         handle: handle.0,
         label: String::from_utf8_lossy(label).into_owned(),
@@ -250,6 +252,8 @@ pub(super) fn key_entry(
         key_name: String::from_utf8_lossy(key_name).into_owned(),
         rotate_at_ms: rules.map_or(0, |rules| rules.rotate_at_ms),
         expires_ms: expiry_ms(rules),
+        transferred_from: transfer.map(|it| it.from.clone()).unwrap_or_default(),
+        transferred_ms: transfer.map_or(0, |it| it.time_ms),
     })
 }
 

@@ -4,7 +4,8 @@
 
 use prost::Message as _;
 use strongroom_audit::{BODY_BYTES_MAX, ChainHead, RecordKind};
-use strongroom_vault::{Action, AuditPolicy, Command, State};
+use strongroom_vault::quorum::Service;
+use strongroom_vault::{Action, AuditPolicy, Command, Handle, Refusal, State};
 use strongroom_wire::limits::{FRAME_BYTES_MAX, PAGE_BYTES_MAX};
 use strongroom_wire::message::{
     AuditCertificates, AuditHead, AuditPage, AuditRecord, AuditStatus, AuditStatusReply, AuditUses,
@@ -103,6 +104,7 @@ impl Connection {
                 "cannot prune: the file must end in a checkpoint of this audit log; export it again"
             );
         }
+        self.approve_pruning()?;
         let name = match self.login().map(|login| login.user) {
             Some(user) => self.read_state(|state| user_name(state, user)),
             None => self.is_supervisor.then(|| SUPERVISOR_NAME.to_owned()),
@@ -110,6 +112,24 @@ impl Connection {
         self.engine.report_last_uses(false);
         let up_to = ChainHead { sequence: record.sequence, hash: record.hash };
         self.engine.host.prune_audit(up_to, name.unwrap_or_default()).map_err(refused)
+    }
+
+    /// An HSM can't know that an admin's export is kept. Its own server prunes only what it has archived.
+    fn approve_pruning(&mut self) -> Result<(), Error> {
+        let needs_quorum = |state: &State| {
+            state.has_dual_control() && state.needs_quorum(Service::Cluster, Handle(0))
+        };
+        if self.is_supervisor || !self.read_state(needs_quorum) {
+            return Ok(());
+        }
+        if self.request.requested.is_none() {
+            let Refusal { ckr, message } = Service::Cluster.lacking();
+            bail!(
+                ckr,
+                "{message}: under enforced requests, the admins must agree that records are erased. Add --request REASON"
+            );
+        }
+        self.use_approval(Service::Cluster, Handle(0))
     }
 
     /// How key uses are recorded, from now on.

@@ -6,9 +6,8 @@ use cryptoki_sys::CKA_TOKEN;
 use strongroom_audit::records::ChangeRecord;
 use strongroom_vault::Handle;
 use strongroom_vault::limits::USER_NAME_CHARS_MAX;
-use strongroom_wire::message::{
-    CreateObject, GenerateKey, GenerateKeyPair, Operation, Retry, Template,
-};
+use strongroom_wire::message::table::OperationKind;
+use strongroom_wire::message::{CreateObject, GenerateKey, Operation, Retry, Template};
 
 use crate::connection::Connection;
 use crate::error::Error;
@@ -53,94 +52,43 @@ pub(crate) struct ChangeAttempt {
 impl ChangeAttempt {
     /// `None` for an operation that changes nothing, or whose refusal is logged as a use of a key or a failed login.
     pub(crate) fn of(operation: &Operation) -> Option<Self> {
-        let (command, handle, user): (_, _, &str) = match operation {
+        let is_token = |template: &Option<Template>| template.as_ref().is_some_and(is_token_object);
+        let (handle, user): (_, &str) = match operation {
             Operation::GenerateKey(GenerateKey { template, .. })
-            | Operation::GenerateKeyPair(GenerateKeyPair { private_template: template, .. })
             | Operation::CreateObject(CreateObject { template })
-                if template.as_ref().is_some_and(is_token_object) =>
+                if is_token(template) =>
             {
-                ("create-objects", None, "")
+                (None, "")
             }
             Operation::GenerateKeyPair(m)
-                if m.public_template.as_ref().is_some_and(is_token_object) =>
+                if is_token(&m.private_template) || is_token(&m.public_template) =>
             {
-                ("create-objects", None, "")
+                (None, "")
             }
-            Operation::CopyObject(m) if m.template.as_ref().is_some_and(is_token_object) => {
-                ("create-objects", Some(m.handle).filter(|it| !Handle(*it).is_session()), "")
+            Operation::CopyObject(m) if is_token(&m.template) => {
+                (Some(m.handle).filter(|it| !Handle(*it).is_session()), "")
             }
-            Operation::CopyObject(m) => ("create-objects", Some(m.handle), ""),
-            Operation::DestroyObject(m) => ("destroy-object", Some(m.handle), ""),
-            Operation::DeleteKey(m) => ("destroy-object", Some(m.handle), ""),
-            Operation::SetAttributes(m) => ("set-meta", Some(m.handle), ""),
-            Operation::ShareKey(m) if m.share => ("share-object", Some(m.handle), &m.user),
-            Operation::ShareKey(m) => ("unshare-object", Some(m.handle), &m.user),
-            Operation::TransferKey(m) => ("transfer-keys", Some(m.handle), &m.new_owner),
-            Operation::SetApprovers(m) => ("set-approvers", Some(m.handle), ""),
-            Operation::SetKeyRules(m) => ("set-key-rules", Some(m.handle), ""),
-            Operation::RotateKey(m) => ("rotate-keys", Some(m.handle), ""),
-            Operation::CreateUser(m) => ("create-user", None, &m.user),
-            Operation::DeleteUser(m) => ("delete-user", None, &m.user),
-            Operation::TransferAndDeleteUser(m) => ("delete-user", None, &m.user),
-            Operation::UndeleteUser(m) => ("undelete-user", None, &m.user),
-            Operation::ChangePassword(m) => ("change-password", None, &m.user),
-            Operation::RotatePassword(m) => ("rotate-password", None, &m.user),
-            Operation::DisablePassword(m) => ("disable-password", None, &m.user),
-            Operation::ChangeMfa(m) => ("change-signer", None, &m.user),
-            operation => (command_without_target(operation)?, None, ""),
+            Operation::CopyObject(m) => (Some(m.handle), ""),
+            _ if !matches!(
+                operation.spec().kind,
+                OperationKind::Change | OperationKind::LocalChange
+            ) =>
+            {
+                return None;
+            }
+            _ => operation.target(),
         };
         // A session object is no part of the cluster's state.
         if handle.is_some_and(|handle| Handle(handle).is_session()) {
             return None;
         }
         let target_user = user.chars().take(USER_NAME_CHARS_MAX + 1).collect();
-        Some(Self { command, handle, target_user })
+        Some(Self { command: operation.audit_name(), handle, target_user })
     }
 }
 
 fn is_token_object(template: &Template) -> bool {
     template.attributes.iter().any(|it| it.kind == CKA_TOKEN && it.value != [0])
-}
-
-fn command_without_target(operation: &Operation) -> Option<&'static str> {
-    Some(match operation {
-        Operation::WriteRecords(_) => "write-records",
-        Operation::InsertMasked(_) => "insert-masked",
-        Operation::UndeleteKeys(_) => "undelete-keys",
-        Operation::PurgeKeys(_) => "purge-keys",
-        Operation::SetDeletionPolicy(_) => "set-deletion-policy",
-        Operation::SetIssuer(_) => "set-issuer",
-        Operation::RemoveIssuer(_) => "remove-issuer",
-        Operation::AddBinding(_) => "add-binding",
-        Operation::RemoveBinding(_) => "remove-binding",
-        Operation::EnrolGatewayKey(_) => "enrol-gateway-key",
-        Operation::ActivateCluster(_) => "activate-cluster",
-        Operation::InitToken(_) => "init-token",
-        Operation::InitPin(_) => "init-pin",
-        Operation::SetJoinPolicy(_) => "set-join-policy",
-        Operation::ApproveJoin(_) => "approve-join",
-        Operation::SetCutOffPolicy(_) => "set-cut-off-policy",
-        Operation::SetSecurityGroup(_) => "set-security-group",
-        Operation::SetRecoveryKeys(_) => "set-recovery-keys",
-        Operation::SetSecurityDomain(_) => "set-security-domain",
-        Operation::InstallClusterCertificate(_) => "install-cluster-certificate",
-        Operation::SetAuditPolicy(_) => "set-audit-policy",
-        Operation::PruneAudit(_) => "prune-audit",
-        Operation::ApproveRequest(_) => "approve-request",
-        Operation::DenyRequest(_) => "deny-request",
-        Operation::CancelRequest(_) => "cancel-request",
-        Operation::EnforceRequests(m) if m.enforced => "enforce-requests",
-        Operation::EnforceRequests(_) => "allow-tokens",
-        Operation::GenerateQuorumToken(_) => "generate-token",
-        Operation::DeleteQuorumTokens(_) => "delete-tokens",
-        Operation::SetQuorumValue(_) => "set-quorum-value",
-        Operation::SetTokenTimeouts(_) => "set-token-timeouts",
-        Operation::RegisterQuorumKey(_) => "change-signer",
-        Operation::RegisterTrustAnchor(_) => "register-trust-anchor",
-        Operation::DeregisterTrustAnchor(_) => "deregister-trust-anchor",
-        Operation::SetMtlsEnforcement(_) => "set-mtls-enforcement",
-        _ => return None,
-    })
 }
 
 impl Connection {

@@ -9,4 +9,5 @@ pub(crate) mod quorum;
 mod refunds;
 pub(crate) mod ticket;
 pub(crate) mod token;
+mod unlock;
 pub(crate) mod users;

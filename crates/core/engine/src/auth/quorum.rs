@@ -224,8 +224,13 @@ impl Connection {
 
     pub(crate) fn quorum_values(&mut self) -> Result<Outcome, Error> {
         self.read_barrier()?;
-        let (values, timeouts, enforces_requests) = self.read_state(|state| {
-            (state.quorum_values(), state.token_timeouts(), state.enforces_requests())
+        let (values, timeouts, enforces_requests, level) = self.read_state(|state| {
+            (
+                state.quorum_values(),
+                state.token_timeouts(),
+                state.enforces_requests(),
+                state.level(),
+            )
         });
         let quorum::QuorumValues { user, quorum, cluster } = values;
         let quorum::TokenTimeouts { generated, approved } = timeouts;
@@ -236,6 +241,7 @@ impl Connection {
             cluster,
             timeouts,
             enforces_requests,
+            level,
         }))
     }
 
@@ -296,11 +302,14 @@ impl Connection {
     pub(crate) fn mfa_challenge(&mut self, request: &MfaChallenge) -> Result<Outcome, Error> {
         let name = checked_name(&request.user)?;
         let seconds = (self.engine.clock)() / 1000;
-        let approval_data = self.challenge(&name, &request.client_public_key, seconds)?;
+        let approval_data = match request.is_for_unlock {
+            true => self.read_barrier().and_then(|()| self.unlock_challenge(&name, seconds))?,
+            false => self.challenge(&name, &request.client_public_key, seconds)?,
+        };
         Ok(Outcome::QuorumToken(QuorumTokenReply { approval_data }))
     }
 
-    fn challenge(
+    pub(super) fn challenge(
         &mut self,
         name: &str,
         client_public_key: &[u8],
@@ -323,7 +332,8 @@ impl Connection {
         let Some(signer) = user.signer.as_ref().filter(|signer| signer.mfa) else {
             return Ok(true);
         };
-        let Some((proof, client_public_key)) = proof else { return Ok(false) };
+        // The supervisor checks a password only beside the owner's signature.
+        let Some((proof, client_public_key)) = proof else { return Ok(self.is_supervisor) };
         let Some(seconds) = quorum::seconds_of(&proof.approval_data) else { return Ok(false) };
         let now = (self.engine.clock)() / 1000;
         let fresh = now.abs_diff(seconds) <= quorum::TOKEN_MS_MAX / 1000;
@@ -448,11 +458,11 @@ pub(crate) fn key_access(state: &State, handle: Handle) -> KeyAccess {
 }
 
 pub(crate) fn signer_key(key: message::SignerKey) -> SignerKey {
-    let message::SignerKey { public_key, approval_data, signature } = key;
-    SignerKey { public_key, approval_data, signature }
+    let message::SignerKey { public_key, approval_data, signature, endorsement } = key;
+    SignerKey { public_key, approval_data, signature, endorsement }
 }
 
-fn checked_name(name: &str) -> Result<String, Error> {
+pub(super) fn checked_name(name: &str) -> Result<String, Error> {
     if name.len() > limits::USER_NAME_CHARS_MAX {
         bail!("there is no user with this name and role");
     }

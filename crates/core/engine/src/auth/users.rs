@@ -2,7 +2,7 @@
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::{MECHANISMS, SOFTHSM2_MECHANISMS};
-use strongroom_vault::level::PASSWORDS_ROTATE;
+use strongroom_vault::level::HAS_DUAL_CONTROL;
 use strongroom_vault::quorum::SignerChange;
 use strongroom_vault::{
     Action, Actor, Command, LEVEL, Outcome, PasswordVerifier, Personality, Role, State, UserId,
@@ -45,7 +45,12 @@ impl Connection {
         let verifier = self.new_verifier(&request.password)?;
         let name = request.user.to_ascii_lowercase();
         let factor = request.key.take().map(signer_key);
-        self.change(Command::CreateUser { name, role, verifier, factor })?;
+        let signing_key =
+            Some(std::mem::take(&mut request.signing_key)).filter(|it| !it.is_empty());
+        if signing_key.is_some() {
+            self.require_level(HAS_DUAL_CONTROL)?;
+        }
+        self.change(Command::CreateUser { name, role, verifier, factor, signing_key })?;
         Ok(())
     }
 
@@ -123,7 +128,6 @@ impl Connection {
         let name = request.user.to_ascii_lowercase();
         password::check_rules(self.personality(), &request.password)?;
         self.may_change_credentials(&name, role)?;
-        self.require_level(PASSWORDS_ROTATE)?;
         let verifier = match self.read_state(|state| state.user_by_name(&name)?.verifier.clone()) {
             Some(present) => {
                 self.engine.passwords.permit()?.next_verifier(&request.password, &present)?

@@ -128,6 +128,12 @@ impl Connection {
                 until_ms: user.retention.until_ms(now),
                 signer: user.signer.clone(),
                 bindings: if role.is_some() { user.bindings.clone() } else { Vec::new() },
+                approved_keys: role
+                    .iter()
+                    .flat_map(|_| state.keys_naming(user.id))
+                    .take(100)
+                    .map(|it| it.0)
+                    .collect(),
             };
             match role {
                 Some(role) => {

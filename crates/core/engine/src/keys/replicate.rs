@@ -348,7 +348,7 @@ impl Connection {
                 id: _,
                 failures: _,
                 open_charges: _,
-                epoch: _, previous: _, curve_key: _,
+                epoch: _, previous: _, curve_key: _, kit_unlock_ms: _, kit_key_ms: _,
             } = user.cloned().ok_or_else(unknown)?;
             let verifier = verifier.ok_or_else(|| {
                 Error::arguments("cannot replicate a user that has no password: it is built in, or its password is disabled")
@@ -482,10 +482,7 @@ impl Connection {
         let approvers = self.named_approvers(given.approvers)?;
         if let Some(requested) = &mut self.request.requested {
             let label = String::from_utf8_lossy(&meta.label);
-            requested.add_detail(format!(
-                "it holds the key {label:.100?} of {}, shared with {:?}",
-                body.owner, given.shared_users
-            ));
+            requested.add_detail(format!("it holds the key {label:.100?}"));
         }
         let (owner, access) = self.view(|state, _| {
             let user = |name: &String| {
@@ -519,7 +516,7 @@ impl Connection {
         });
         let verifier = PasswordVerifier(body.verifier.clone());
         if let Some(requested) = &mut self.request.requested {
-            let kind = if role == Role::Admin { "the admin, who gets a vote," } else { "the user" };
+            let kind = if role == Role::Admin { "the admin" } else { "the user" };
             requested.add_detail(format!(
                 "it creates {kind} {} with the password and RSA key that it has there",
                 body.name

@@ -6,8 +6,9 @@
 use std::collections::HashMap;
 
 use prost::Message;
+use strongroom_vault::level::HAS_DUAL_CONTROL;
 use strongroom_vault::lifecycle::LifecycleCommand;
-use strongroom_vault::{Action, CompleteObject, ObjectId, ObjectSet, Refusal, State, codec};
+use strongroom_vault::{Action, CompleteObject, ObjectId, ObjectSet, Refusal, codec};
 
 use super::replicate::{ParcelScope, ReplicationPayload};
 use crate::MaskedObjectChecker;
@@ -15,9 +16,6 @@ use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::Error;
 use crate::masking::mask::{self, opaque};
-
-/// The keys of a parcel that a quorum request names.
-const DESCRIBED_KEYS_MAX: usize = 100;
 
 /// The content of such a parcel.
 #[derive(PartialEq, Message)]
@@ -29,18 +27,21 @@ pub(super) struct RescueBody {
     /// One for each object, in order.
     #[prost(message, repeated, tag = "2")]
     contents: Vec<mask::MaskedPayload>,
+    /// Live keys with their earlier settings, encoded like `set`; empty for none.
+    #[prost(bytes = "vec", tag = "3")]
+    settings: Vec<u8>,
 }
 
 opaque!(RescueBody);
 
 impl Engine {
-    /// Seals objects of a backup for this cluster. `backup` opens their `blobs`.
+    /// Seals objects of a backup for this cluster. `backup` opens their `blobs`. `settings` are for live keys.
     ///
     /// # Errors
     /// If a blob is missing or does not open.
     pub fn seal_rescue(
         &self,
-        set: &ObjectSet,
+        (set, settings): (&ObjectSet, Vec<CompleteObject>),
         backup: &MaskedObjectChecker,
         blobs: &HashMap<ObjectId, Vec<u8>>,
     ) -> Result<Vec<u8>, Refusal> {
@@ -55,7 +56,11 @@ impl Engine {
                 let state = self.replicator.state().read();
                 (ParcelScope::of(&state), state.cluster_id().to_owned())
             };
-            let rescue = Some(RescueBody { set: codec::encode_object_set(set), contents });
+            let settings = Some(ObjectSet { objects: settings, records: Vec::new() })
+                .filter(|it| !it.objects.is_empty());
+            let settings = settings.as_ref().map(codec::encode_object_set).unwrap_or_default();
+            let rescue =
+                Some(RescueBody { set: codec::encode_object_set(set), contents, settings });
             let body = ReplicationPayload {
                 cluster_id,
                 time_ms: (self.clock)(),
@@ -76,28 +81,22 @@ impl Connection {
         body: RescueBody,
     ) -> Result<(), Error> {
         self.may(&Action::ManageUsers)?;
-        let set = codec::decode_object_set(&body.set)
-            .map_err(|_| Error::Damaged("the rescued keys are malformed"))?;
-        let owner_name = |state: &State, id| state.owner_name(id).unwrap_or_default().to_owned();
-        if self.request.requested.is_some() {
-            let keys = set.objects.iter().map(|CompleteObject { object, .. }| object);
-            let details = self.read_state(|state| {
-                Vec::from_iter(keys.take(DESCRIBED_KEYS_MAX).map(|it| {
-                    format!(
-                        "it brings back the key {:.100?} of {}",
-                        String::from_utf8_lossy(&it.meta.label),
-                        owner_name(state, it.owner)
-                    )
-                }))
-            });
-            let summary = format!(
-                "it has {} keys and {} records from a backup",
+        let decode = |bytes| {
+            codec::decode_object_set(bytes)
+                .map_err(|_| Error::Damaged("the rescued keys are malformed"))
+        };
+        let (set, mut settings) = (decode(&body.set)?, Vec::new());
+        if !body.settings.is_empty() {
+            self.require_level(HAS_DUAL_CONTROL)?;
+            settings = decode(&body.settings)?.objects;
+        }
+        if let Some(requested) = &mut self.request.requested {
+            requested.add_detail(format!(
+                "from a backup, it has {} keys, {} records, and the settings of {} live keys",
                 set.objects.len(),
-                set.records.len()
-            );
-            for detail in [summary].into_iter().chain(details) {
-                self.request.requested.iter_mut().for_each(|it| it.add_detail(detail.clone()));
-            }
+                set.records.len(),
+                settings.len()
+            ));
         }
         let mut blobs = Vec::new();
         for (CompleteObject { object, .. }, content) in set.objects.iter().zip(body.contents) {
@@ -108,6 +107,6 @@ impl Connection {
         }
         // A KMS key may await its deletion.
         self.engine.tick()?;
-        self.change_lifecycle(LifecycleCommand::Rescue { set, blobs })
+        self.change_lifecycle(LifecycleCommand::Rescue { set, blobs, settings })
     }
 }

@@ -174,6 +174,8 @@ pub(crate) fn shown(state: &State, handle: Handle) -> Option<KeyRules> {
         replaced: version.is_some_and(|version| version.replaced),
         rotate_every_s: *rotate_every_s,
         rotate_at_ms: *rotate_at_ms,
+        transferred_from: rules.transfer.as_ref().map(|it| it.from.clone()).unwrap_or_default(),
+        transferred_ms: rules.transfer.as_ref().map_or(0, |it| it.time_ms),
     })
 }
 

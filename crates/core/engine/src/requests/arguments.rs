@@ -3,8 +3,9 @@
 use cryptoki_sys::{CKM_EDDSA, CKM_ML_DSA, CKM_SLH_DSA};
 use strongroom_crypto::{Hash, Hasher, MechanismKind, mechanism};
 use strongroom_wire::frame::FrameMessage as _;
+use strongroom_wire::message::table::QuorumRule;
 use strongroom_wire::message::{
-    DeriveKey, KeyAccess, Mechanism, Operation, Parameter, Request, Sign,
+    DeriveKey, KeyAccess, Mechanism, Operation, Parameter, QuorumService, Request, Sign,
 };
 use strongroom_wire::wipe::Wiped;
 
@@ -48,8 +49,7 @@ pub(super) enum InputKind {
 /// The parts of an operation that a request treats specially.
 #[derive(Default)]
 struct OperationParts<'a> {
-    action: &'static str,
-    user: &'a str,
+    /// The keys that it uses.
     handles: Vec<u64>,
     mechanism: Option<&'a mut Mechanism>,
     input: Option<(&'a mut Vec<u8>, InputKind)>,
@@ -59,7 +59,8 @@ struct OperationParts<'a> {
 impl BoundArguments {
     pub(super) fn of(operation: &Operation, access: Option<KeyAccess>) -> Result<Self, Error> {
         const UNKNOWN: Error = Error::Bug("the operation can't be requested");
-        let copy = operation.to_request_payload();
+        let (action, (handle, user), copy) =
+            (operation.audit_name(), operation.target(), operation.to_request_payload());
         let mut shown = Request { access, ..Request::from_payload(&copy).map_err(|_| UNKNOWN)? };
         let operation = shown.operation.as_mut().ok_or(UNKNOWN)?;
         remove_proofs(operation);
@@ -67,8 +68,9 @@ impl BoundArguments {
             parts(operation).ok_or(UNKNOWN)?.password.map(std::mem::take).unwrap_or_default(),
         );
         let encoded = Wiped::from(shown.to_payload());
-        let OperationParts { action, user, handles, mechanism, input, password: _ } =
+        let OperationParts { mut handles, mechanism, input, password: _ } =
             shown.operation.as_mut().and_then(parts).ok_or(UNKNOWN)?;
+        handles.extend(handle);
         if mechanism.as_ref().is_some_and(|it| matches!(it.parameter, Some(Parameter::Pbkdf2(_)))) {
             return Err(Error::parameter("this operation takes no PBKDF2 parameter"));
         }
@@ -93,139 +95,111 @@ impl BoundArguments {
     }
 }
 
-/// Whether a quorum may guard this operation.
-pub(super) fn can_be_requested(operation: &mut Operation) -> bool {
-    parts(operation).is_some()
-}
-
 /// Removes what proves something, and so is made anew or checked for each run.
 fn remove_proofs(operation: &mut Operation) {
     let key = match operation {
         Operation::CreateUser(it) => it.key.as_mut(),
         Operation::ChangeMfa(it) => it.key.as_mut(),
+        Operation::RegisterQuorumKey(it) => it.key.as_mut(),
         Operation::ChangePassword(it) => return drop(it.old_password.take().map(Wiped::from)),
         _ => None,
     };
     if let Some(key) = key {
         key.approval_data.clear();
         key.signature.clear();
+        key.endorsement.clear();
     }
 }
 
-/// Only the operations that are listed here can be requested, so that a new one can't show a secret to approvers.
+/// `None` for an operation that can't be requested.
 fn parts(operation: &mut Operation) -> Option<OperationParts<'_>> {
     use InputKind::{Public, Secret};
-    let plain = |action| OperationParts { action, ..OperationParts::default() };
-    let on_key = |action, handle| OperationParts { handles: vec![handle], ..plain(action) };
-    let on_user = |action, user| OperationParts { user, ..plain(action) };
-    let with_password = |action, user, password| OperationParts {
-        password: Some(password),
-        ..on_user(action, user)
-    };
-    let key_use = |action, handle, mechanism, input| OperationParts {
+    let plain = OperationParts::default;
+    let with_password = |password| OperationParts { password: Some(password), ..plain() };
+    let key_use = |handle, mechanism, input| OperationParts {
+        handles: vec![handle],
         mechanism,
         input,
-        ..on_key(action, handle)
+        password: None,
     };
     Some(match operation {
         Operation::Sign(it) => {
             let kind = signed_input(it);
-            key_use("sign", it.handle, it.mechanism.as_mut(), Some((&mut it.data, kind)))
+            key_use(it.handle, it.mechanism.as_mut(), Some((&mut it.data, kind)))
         }
         Operation::Verify(it) => {
-            key_use("verify", it.handle, it.mechanism.as_mut(), Some((&mut it.data, Secret)))
+            key_use(it.handle, it.mechanism.as_mut(), Some((&mut it.data, Secret)))
         }
         Operation::MacPart(it) => {
-            key_use("mac", it.handle, it.mechanism.as_mut(), Some((&mut it.data, Secret)))
+            key_use(it.handle, it.mechanism.as_mut(), Some((&mut it.data, Secret)))
         }
         Operation::Encrypt(it) => {
-            key_use("encrypt", it.handle, it.mechanism.as_mut(), Some((&mut it.data, Secret)))
+            key_use(it.handle, it.mechanism.as_mut(), Some((&mut it.data, Secret)))
         }
         Operation::Decrypt(it) => {
-            key_use("decrypt", it.handle, it.mechanism.as_mut(), Some((&mut it.data, Public)))
+            key_use(it.handle, it.mechanism.as_mut(), Some((&mut it.data, Public)))
         }
-        Operation::SaltedEncrypt(it) => {
-            key_use("encrypt", it.handle, None, Some((&mut it.data, Secret)))
-        }
+        Operation::SaltedEncrypt(it) => key_use(it.handle, None, Some((&mut it.data, Secret))),
         Operation::SaltedDecrypt(it) => {
-            key_use("decrypt", it.handle, None, Some((&mut it.ciphertext, Public)))
+            key_use(it.handle, None, Some((&mut it.ciphertext, Public)))
         }
         Operation::WrapKey(it) => OperationParts {
             handles: vec![it.handle, it.wrapping_handle],
             mechanism: it.mechanism.as_mut(),
-            ..plain("wrap-key")
+            ..plain()
         },
-        Operation::UnwrapKey(it) => key_use(
-            "unwrap-key",
-            it.wrapping_handle,
-            it.mechanism.as_mut(),
-            Some((&mut it.wrapped, Public)),
-        ),
+        Operation::UnwrapKey(it) => {
+            key_use(it.wrapping_handle, it.mechanism.as_mut(), Some((&mut it.wrapped, Public)))
+        }
         Operation::DeriveKey(DeriveKey { handle, mechanism, .. }) => match mechanism {
             Some(Mechanism { parameter: Some(Parameter::EncryptData(it)), .. }) => {
-                key_use("derive-key", *handle, None, Some((&mut it.data, Secret)))
+                key_use(*handle, None, Some((&mut it.data, Secret)))
             }
-            mechanism => key_use("derive-key", *handle, mechanism.as_mut(), None),
+            mechanism => key_use(*handle, mechanism.as_mut(), None),
         },
-        Operation::DeriveKeyPair(it) => on_key("derive-key", it.handle),
-        Operation::DecapsulateKey(it) => key_use(
-            "decapsulate-key",
-            it.handle,
-            it.mechanism.as_mut(),
-            Some((&mut it.ciphertext, Public)),
-        ),
-        Operation::SetAttributes(it) => on_key("set-meta", it.handle),
-        Operation::DestroyObject(it) => on_key("destroy-object", it.handle),
-        Operation::DeleteKey(it) => on_key("destroy-object", it.handle),
-        Operation::ShareKey(it) => OperationParts {
-            user: &it.user,
-            ..on_key(if it.share { "share-object" } else { "unshare-object" }, it.handle)
-        },
-        Operation::SetKeyRules(it) => on_key("set-key-rules", it.handle),
-        Operation::RotateKey(it) => on_key("rotate-keys", it.handle),
-        Operation::TransferKey(it) => {
-            OperationParts { user: &it.new_owner, ..on_key("transfer-keys", it.handle) }
+        Operation::DeriveKeyPair(it) => key_use(it.handle, None, None),
+        Operation::DecapsulateKey(it) => {
+            key_use(it.handle, it.mechanism.as_mut(), Some((&mut it.ciphertext, Public)))
         }
-        Operation::SetApprovers(it) => on_key("set-approvers", it.handle),
-        Operation::ExtractMasked(it) if it.handle != 0 => on_key("extract-masked", it.handle),
-        Operation::ExtractMasked(it) => on_user("extract-masked", &it.user),
         Operation::InsertMasked(it) => {
-            OperationParts { input: Some((&mut it.masked, Public)), ..plain("insert-masked") }
+            OperationParts { input: Some((&mut it.masked, Public)), ..plain() }
         }
-        Operation::UndeleteKeys(_) => plain("undelete-keys"),
-        Operation::PurgeKeys(_) => plain("purge-keys"),
-        Operation::CreateUser(it) => with_password("create-user", &it.user, &mut it.password),
-        Operation::ChangePassword(it) => {
-            with_password("change-password", &it.user, &mut it.password)
-        }
-        Operation::RotatePassword(it) => {
-            with_password("rotate-password", &it.user, &mut it.password)
-        }
-        Operation::ChangeMfa(it) => with_password("change-signer", &it.user, &mut it.password),
-        Operation::UndeleteUser(it) => with_password("undelete-user", &it.user, &mut it.password),
-        Operation::DeleteUser(it) => on_user("delete-user", &it.user),
-        Operation::TransferAndDeleteUser(it) => on_user("delete-user", &it.user),
-        Operation::DisablePassword(it) => on_user("disable-password", &it.user),
-        Operation::AddBinding(it) => on_user("add-binding", &it.user),
-        Operation::RemoveBinding(_) => plain("remove-binding"),
         Operation::SetIssuer(it) => OperationParts {
             input: Some((&mut it.keys, Public)).filter(|(keys, _)| !keys.is_empty()),
-            ..plain("set-issuer")
+            ..plain()
         },
-        Operation::RemoveIssuer(_) => plain("remove-issuer"),
-        Operation::SetQuorumValue(_) => plain("set-quorum-value"),
-        Operation::SetTokenTimeouts(_) => plain("set-token-timeouts"),
-        Operation::EnforceRequests(_) => plain("enforce-requests"),
-        Operation::RegisterTrustAnchor(_) => plain("register-trust-anchor"),
-        Operation::DeregisterTrustAnchor(_) => plain("deregister-trust-anchor"),
-        Operation::SetMtlsEnforcement(_) => plain("set-mtls-enforcement"),
-        Operation::SetJoinPolicy(_) => plain("set-join-policy"),
-        Operation::SetCutOffPolicy(_) => plain("set-cut-off-policy"),
-        Operation::SetSecurityGroup(_) => plain("set-security-group"),
-        Operation::SetRecoveryKeys(_) => plain("set-recovery-keys"),
-        Operation::SetSecurityDomain(_) => plain("set-security-domain"),
-        Operation::SetAuditPolicy(_) => plain("set-audit-policy"),
-        Operation::SetDeletionPolicy(_) => plain("set-deletion-policy"),
+        Operation::CreateUser(it) => with_password(&mut it.password),
+        Operation::ChangePassword(it) => with_password(&mut it.password),
+        Operation::RotatePassword(it) => with_password(&mut it.password),
+        Operation::ChangeMfa(it) => with_password(&mut it.password),
+        Operation::UndeleteUser(it) => with_password(&mut it.password),
+        // Each is named, so that a new operation can't show a secret to approvers.
+        Operation::SetAttributes(_)
+        | Operation::DestroyObject(_)
+        | Operation::DeleteKey(_)
+        | Operation::ShareKey(_)
+        | Operation::SetKeyRules(_)
+        | Operation::RotateKey(_)
+        | Operation::TransferKey(_)
+        | Operation::SetApprovers(_)
+        | Operation::ExtractMasked(_)
+        | Operation::UndeleteKeys(_)
+        | Operation::DeleteUser(_)
+        | Operation::TransferAndDeleteUser(_)
+        | Operation::RegisterQuorumKey(_)
+        | Operation::DisablePassword(_)
+        | Operation::AddBinding(_)
+        | Operation::RemoveBinding(_)
+        | Operation::RemoveIssuer(_) => plain(),
+        // The cluster's settings are no secret.
+        other
+            if matches!(
+                other.spec().quorum,
+                QuorumRule::Admins(QuorumService::Cluster | QuorumService::Quorum)
+            ) =>
+        {
+            plain()
+        }
         _ => return None,
     })
 }

@@ -1,13 +1,13 @@
 //! The operations that list and decide quorum requests, and name a key's approvers.
 
 use prost::Message;
-use strongroom_vault::level::HAS_QUORUM_REQUESTS;
+use strongroom_vault::level::{HAS_DUAL_CONTROL, HAS_QUORUM_REQUESTS};
 use strongroom_vault::limits::NAMED_APPROVERS_MAX;
 use strongroom_vault::requests::{QuorumRequest, RequestCommand};
 use strongroom_vault::{NamedApprovers, QuorumTally, Refusal, State};
 use strongroom_wire::limits::PAGE_BYTES_MAX;
 use strongroom_wire::message::{
-    ApproveRequest, ListRequests, NamedApprover, Outcome, RequestInfo, RequestQuorum,
+    ApproveRequest, DenyRequest, ListRequests, NamedApprover, Outcome, RequestInfo, RequestQuorum,
     RequestsReply, SetApprovers,
 };
 
@@ -52,12 +52,17 @@ impl Connection {
 
     pub(crate) fn approve_request(&mut self, request: ApproveRequest) -> Result<(), Error> {
         let ApproveRequest { id, public_key, signature } = request;
-        if public_key.len() > strongroom_vault::limits::SIGNER_KEY_BYTES_MAX
-            || signature.len() > SIGNATURE_BYTES_MAX
-        {
-            bail!("an approver's key is RSA-2048, P-256, P-384 or Ed25519");
-        }
+        check_lengths(&public_key, &signature)?;
         self.change_requests(RequestCommand::Approve { id, public_key, signature })
+    }
+
+    pub(crate) fn deny_request(&mut self, request: DenyRequest) -> Result<(), Error> {
+        let DenyRequest { id, public_key, signature } = request;
+        if signature.is_empty() || self.read_state(State::level) < HAS_DUAL_CONTROL {
+            return self.change_requests(RequestCommand::Deny(id));
+        }
+        check_lengths(&public_key, &signature)?;
+        self.change_requests(RequestCommand::DenySigned { id, public_key, signature })
     }
 
     pub(crate) fn set_approvers(&mut self, mut request: SetApprovers) -> Result<(), Error> {
@@ -166,6 +171,15 @@ impl Engine {
         }
         Ok(())
     }
+}
+
+fn check_lengths(public_key: &[u8], signature: &[u8]) -> Result<(), Error> {
+    if public_key.len() > strongroom_vault::limits::SIGNER_KEY_BYTES_MAX
+        || signature.len() > SIGNATURE_BYTES_MAX
+    {
+        bail!("an approver's key is RSA-2048, P-256, P-384 or Ed25519");
+    }
+    Ok(())
 }
 
 fn request_info(state: &State, request: &QuorumRequest, with_statement: bool) -> RequestInfo {

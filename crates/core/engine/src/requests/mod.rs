@@ -5,9 +5,11 @@
 //!
 //! - `arguments`: what a request binds of an operation, and which parts approvers don't get.
 //! - `statement`: the bytes that approvers sign.
+//! - `effects`: the words for what the operation does to rights and votes.
 //! - `management`: the operations that list and decide requests, and name approvers.
 
 mod arguments;
+mod effects;
 mod management;
 mod statement;
 
@@ -56,7 +58,7 @@ impl Connection {
         intent: RequestIntent,
         operation: &mut Operation,
     ) -> Result<(), Error> {
-        if !arguments::can_be_requested(operation)
+        if !operation.spec().can_be_requested()
             || !self.request.approvals.is_empty()
             || self.login().is_none()
         {
@@ -138,6 +140,7 @@ impl Connection {
         };
         request.check_not_denied()?;
         self.check_requested_password(&request)?;
+        self.view(|state, who| Ok(state.check_effects(who, &request, &command)?))?;
         if missing > 0 && is_enforced(AttackGuard::RequestApprovals) {
             return Err(Error::Pending { id: request.id, missing });
         }

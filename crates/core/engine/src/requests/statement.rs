@@ -8,13 +8,11 @@ use strongroom_files::hex;
 use strongroom_pki::SignedContent;
 use strongroom_vault::guard::{AttackGuard, is_enforced};
 use strongroom_vault::requests::{QuorumScope, RequestTerms};
-use strongroom_vault::whole_key::KeyCommand;
 use strongroom_vault::{AttributeFlags, Command, Handle, Object, Principal, State};
 use strongroom_wire::frame::FrameMessage as _;
 use strongroom_wire::limits::{REQUEST_CONTENT_BYTES_MAX, REQUEST_SECONDS_DEFAULT};
 use strongroom_wire::message::{
-    NamedApprover, Operation, RequestInput, RequestKey, RequestQuorum, RequestStatement,
-    SetApprovers,
+    Operation, RequestInput, RequestKey, RequestQuorum, RequestStatement,
 };
 
 use super::RequestedOperation;
@@ -85,7 +83,7 @@ impl Connection {
             details,
             ..RequestStatement::default()
         };
-        self.view(|state, who| {
+        let effects = self.view(|state, who| {
             let user =
                 who.user().and_then(|user| state.user(user)).ok_or_else(Error::not_logged_in)?;
             (statement.requester, statement.role) =
@@ -93,12 +91,13 @@ impl Connection {
             statement.cluster_id =
                 if is_unique { state.cluster_id().to_owned() } else { String::new() };
             add_quorums(&mut statement, state, scopes);
-            statement.details.extend(whole_key_effect(state, who, command)?);
-            arguments
-                .shown
-                .operation
-                .iter()
-                .try_for_each(|it| add_targets(&mut statement, state, who, it))
+            if let Some(operation) = &arguments.shown.operation {
+                add_targets(&mut statement, state, who, operation)?;
+            }
+            add_origins(&mut statement, state);
+            let effects = state.effects(who, command)?;
+            statement.details.extend(super::effects::describe(state, command, &effects));
+            Ok(state.approved_effects(&effects))
         })?;
         let password = Some(&arguments.password).filter(|it| !it.is_empty());
         let password = password.map(|it| engine.passwords.permit()?.verifier(it)).transpose()?;
@@ -111,6 +110,7 @@ impl Connection {
             scopes: scopes.clone(),
             removed_users: self.read_state(|state| state.users_removed_by(command)),
             expires_ms,
+            effects,
         })
     }
 }
@@ -143,29 +143,15 @@ fn add_quorums(statement: &mut RequestStatement, state: &State, scopes: &BTreeSe
     }
 }
 
-/// What a command does beyond the version that it names.
-fn whole_key_effect(
-    state: &State,
-    who: &Principal,
-    command: &Command,
-) -> Result<Option<String>, Error> {
-    let handle = match command {
-        Command::WholeKey(command) => match **command {
-            KeyCommand::Delete { handle } => {
-                let count = state.plan_key_deletion(who, handle)?.len();
-                return Ok(Some(format!(
-                    "it deletes {count} objects: ALL versions, public keys and certificates of the key"
-                )));
-            }
-            _ => command.handle(),
-        },
-        Command::ShareObject { handle, share: false, .. } => Some(*handle),
-        Command::SetRules { handle, change } if change.is_key_wide() => Some(*handle),
-        _ => None,
-    };
-    let has_others =
-        handle.map(|it| state.bound_versions(it)).transpose()?.is_some_and(|it| !it.is_empty());
-    Ok(has_others.then(|| "it applies to ALL versions of the key".to_owned()))
+fn add_origins(statement: &mut RequestStatement, state: &State) {
+    for RequestKey { handle, .. } in &statement.keys {
+        if let Some(transfer) = state.rules(Handle(*handle)).and_then(|it| it.transfer.as_ref()) {
+            let time = strongroom_pki::calendar::extended_time(transfer.time_ms / 1000);
+            statement
+                .details
+                .push(format!("{} owned key {handle:#018x} until {time}", transfer.from));
+        }
+    }
 }
 
 /// Adds what an operation names only by a number.
@@ -187,24 +173,6 @@ fn add_targets(
                 bail!("there is no binding {}: see `user binding list`", it.id);
             };
             statement.details.push(format!("it lets {:?} log in as {}", info.subject, info.user));
-            &[]
-        }
-        Operation::DestroyObject(_) | Operation::DeleteKey(_) => {
-            statement.details.push(
-                match state.keep_deleted_seconds().filter(|seconds| *seconds > 0) {
-                    Some(seconds) => format!(
-                        "for {} hours its owner can undelete it alone, with its quorum",
-                        seconds.div_ceil(3600)
-                    ),
-                    None => {
-                        "this cluster keeps no deleted keys, so the deletion is FINAL".to_owned()
-                    }
-                },
-            );
-            &[]
-        }
-        Operation::SetApprovers(it) => {
-            statement.details.extend(approver_changes(state, it));
             &[]
         }
         _ => &[],
@@ -232,24 +200,6 @@ fn add_targets(
         });
     }
     Ok(())
-}
-
-fn approver_changes(state: &State, new: &SetApprovers) -> Vec<String> {
-    let old = key_access(state, Handle(new.handle)).approvers;
-    let find = |list: &[NamedApprover], name: &str| {
-        list.iter().find(|it| it.user.eq_ignore_ascii_case(name)).cloned()
-    };
-    let changed = new.approvers.iter().filter_map(|it| match find(&old, &it.user) {
-        None => Some(format!("it adds the approver {}", it.user)),
-        Some(old) => (old.public_key != it.public_key).then(|| {
-            format!(
-                "it REPLACES the signing key of {0}: ask {0} whether the new one is theirs",
-                it.user
-            )
-        }),
-    });
-    let removed = old.iter().filter(|it| find(&new.approvers, &it.user).is_none());
-    changed.chain(removed.map(|it| format!("it removes the approver {}", it.user))).collect()
 }
 
 fn describe_key(state: &State, handle: u64, object: &Object) -> RequestKey {

@@ -60,7 +60,10 @@ fn rescue_parcel(hsm: &Hsm) -> impl Fn() -> Operation + use<> {
     let mut items = hsm.memory.shared.read().plan_rescue(&old, old.select_for_rescue(&selection));
     let RescueStatus::Missing(set) = items.remove(0).status else { panic!("the key is there") };
     let checker = MaskedObjectChecker::new(backup.epochs.clone(), old.masking_domain());
-    let masked = hsm.engine.seal_rescue(&set, &checker, &backup.blobs.lock().unwrap()).unwrap();
+    let masked = hsm
+        .engine
+        .seal_rescue((&set, Vec::new()), &checker, &backup.blobs.lock().unwrap())
+        .unwrap();
     move || Operation::InsertMasked(InsertMasked { masked: masked.clone() })
 }
 

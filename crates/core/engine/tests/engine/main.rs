@@ -15,6 +15,7 @@ mod concurrency;
 mod copies;
 mod cut_off;
 mod cut_off_merge;
+mod dual_control;
 mod follower;
 mod keys;
 mod last_use;

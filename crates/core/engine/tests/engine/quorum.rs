@@ -33,7 +33,7 @@ impl Signer {
         let approval_data = token(client, QuorumService::Registration, 0);
         let signature = self.sign(&approval_data);
         let public_key = self.0.public_key().as_der().expect("DER").as_ref().to_vec();
-        SignerKey { public_key, approval_data, signature }
+        SignerKey { public_key, approval_data, signature, endorsement: Vec::new() }
     }
 
     pub(crate) fn register(&self, client: &mut Client) {
@@ -183,8 +183,11 @@ pub(crate) fn log_in_signed(
     challenged: &[u8],
     client_public_key: &[u8],
 ) -> Result<(), u64> {
-    let challenge =
-        MfaChallenge { user: "alice".to_owned(), client_public_key: challenged.to_vec() };
+    let challenge = MfaChallenge {
+        user: "alice".to_owned(),
+        client_public_key: challenged.to_vec(),
+        is_for_unlock: false,
+    };
     let approval_data = match client.call(Operation::MfaChallenge(challenge)) {
         Ok(Some(Outcome::QuorumToken(token))) => token.approval_data,
         other => panic!("{other:?}"),

@@ -36,8 +36,14 @@ pub(super) fn compare(
 }
 
 fn lines(difference: &RestoreDifference, with_labels: bool) -> Vec<String> {
-    let RestoreDifference { users_back, passwords_back, users_lost, keys_back, keys_lost } =
-        difference;
+    let RestoreDifference {
+        users_back,
+        passwords_back,
+        users_lost,
+        keys_back,
+        keys_lost,
+        keys_changed,
+    } = difference;
     let mut lines = Vec::new();
     let user = |(name, role): &(String, Role), what: &str| {
         format!("{} {name} {what}", super::role_name(*role))
@@ -53,6 +59,7 @@ fn lines(difference: &RestoreDifference, with_labels: bool) -> Vec<String> {
     list(&mut lines, "is lost", users_lost, user);
     list(&mut lines, "comes back", keys_back, key);
     list(&mut lines, "is lost", keys_lost, key);
+    list(&mut lines, "gets the settings from the backup", keys_changed, key);
     lines
 }
 

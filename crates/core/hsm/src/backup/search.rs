@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use prost::Message;
 use strongroom_engine::{MaskedObjectChecker, record_message};
-use strongroom_vault::level::KEEPS_DELETED_KEYS;
+use strongroom_vault::level::{HAS_DUAL_CONTROL, KEEPS_DELETED_KEYS};
 use strongroom_vault::rescue::{KeySelection, RescueItem, RescueStatus};
 use strongroom_vault::{Handle, ObjectSet, Replicator as _, State};
 use strongroom_wire::backup::{BackupContents, FoundKey, FoundKeys, KeyPresence, KeySearch};
@@ -21,7 +21,7 @@ use crate::hsm::Member;
 pub(super) fn search(
     member: &Member,
     backup: &OpenedBackup<'_>,
-    KeySearch { labels, handles, is_rescue }: KeySearch,
+    KeySearch { labels, handles, is_rescue, restores_settings }: KeySearch,
 ) -> Result<BackupContents, BackupError> {
     let (secrets, mut old) = backup.state()?;
     check_owner(&secrets, &old)?;
@@ -34,27 +34,33 @@ pub(super) fn search(
     let unmatched = selection.unmatched(&sets);
     // A key must not count as missing because this HSM lags.
     member.node.read_barrier().map_err(|error| BackupError::NotNow(error.to_string()))?;
-    let items = plan(&member.node.state().read(), &old, sets, is_rescue)?;
+    let level = if restores_settings { HAS_DUAL_CONTROL } else { KEEPS_DELETED_KEYS };
+    let items = plan(&member.node.state().read(), &old, sets, if is_rescue { level } else { 0 })?;
 
     let mut found = FoundKeys {
         keys: items.iter().map(|it| describe(it, is_rescue)).collect(),
         unmatched,
         ..FoundKeys::default()
     };
-    let mut missing = ObjectSet::default();
+    let (mut missing, mut settings) = (ObjectSet::default(), Vec::new());
     for item in items.into_iter().filter(|_| is_rescue) {
         if let RescueStatus::Missing(set) = item.status {
             missing.append(set);
         }
+        settings.extend(item.settings.into_iter().filter(|_| restores_settings));
     }
-    if missing != ObjectSet::default() && found.encoded_len() <= DATA_BYTES_MAX {
+    let has_missing = missing != ObjectSet::default();
+    if (has_missing || !settings.is_empty()) && found.encoded_len() <= DATA_BYTES_MAX {
         let wanted = HashSet::<_>::from_iter(missing.objects.iter().map(|it| it.object.id));
         let mut blobs = HashMap::new();
         backup.read_bodies(|id, blob| {
             blobs.extend(wanted.contains(&id).then(|| (id, blob.to_vec())))
         })?;
-        let sealed =
-            super::service(member)?.engine.seal_rescue(&missing, &checker(&secrets)?, &blobs);
+        let sealed = super::service(member)?.engine.seal_rescue(
+            (&missing, settings),
+            &checker(&secrets)?,
+            &blobs,
+        );
         found.parcel = sealed.map_err(|refusal| BackupError::NotNow(refusal.message))?;
     }
     if found.encoded_len() > DATA_BYTES_MAX {
@@ -69,7 +75,7 @@ pub(super) fn search(
         )));
     }
     // Last, so that the owner does not change the history for a rescue that fails anyway.
-    if !found.parcel.is_empty() && member.node.state().read().is_history_changed_by(&old) {
+    if has_missing && member.node.state().read().is_history_changed_by(&old) {
         (found.parcel, found.is_parcel_withheld) = (Vec::new(), true);
     }
     Ok(BackupContents { found: Some(found), ..contents(&backup.header, &old) })
@@ -100,16 +106,12 @@ fn plan(
     state: &State,
     old: &State,
     sets: Vec<ObjectSet>,
-    is_rescue: bool,
+    level: u32,
 ) -> Result<Vec<RescueItem>, BackupError> {
     if old.masking_domain() != state.masking_domain() {
         return Err(BackupError::NotNow("this backup is from another cluster".to_owned()));
     }
-    if is_rescue {
-        state
-            .require_level(KEEPS_DELETED_KEYS)
-            .map_err(|refusal| BackupError::NotNow(refusal.message))?;
-    }
+    state.require_level(level).map_err(|refusal| BackupError::NotNow(refusal.message))?;
     Ok(state.plan_rescue(old, sets))
 }
 
@@ -140,5 +142,6 @@ fn describe(item: &RescueItem, with_records: bool) -> FoundKey {
         present_handle,
         notes,
         records,
+        has_other_settings: Some(!item.settings.is_empty()),
     }
 }

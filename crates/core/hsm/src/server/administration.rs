@@ -106,6 +106,10 @@ impl AdminService {
                 let member = member()?;
                 owner_requests::reset_admin_password(hsm, (&member, service(&member)?), &request)?
             }
+            AdminOperation::ReplaceAdminKey(request) => {
+                let member = member()?;
+                unlock::replace_admin_key(hsm, (&member, service(&member)?), request)?
+            }
             AdminOperation::ResetGatewayUser(request) => {
                 let member = member()?;
                 owner_requests::reset_gateway_user(hsm, (&member, service(&member)?), &request)?

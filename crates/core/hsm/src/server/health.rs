@@ -14,6 +14,8 @@ use crate::os::panics;
 
 /// From this share of its limit on, the audit log is a warning.
 const AUDIT_WARNING_PERCENT: u64 = 70;
+/// How long `status` tells of a signing key that the kit has replaced.
+const REPLACED_KEY_NOTICE_MS: u64 = 7 * 24 * 3_600_000;
 /// A restart delays a scheduled destruction a little. Less than this is not reported.
 const HELD_MS_MIN: u64 = 60_000;
 /// A disk whose typical write takes this long is a warning. A hard disk stays below it.
@@ -62,6 +64,8 @@ pub(crate) fn problems(
         held_destructions(state, now),
         no_deletion_policy(state).filter(|_| hsm.is_supervised()),
         quorum_tokens(state),
+        one_admin_suffices(state),
+        replaced_signing_keys(state, now),
         failed_rotations(&service.engine.failed_rotations(state)),
         outdated_certificates(state),
         outdated_public_keys(state),
@@ -181,6 +185,34 @@ fn quorum_tokens(state: &State) -> Option<Problem> {
     let message = "a quorum is set, and tokens can still meet it, whose approvers don't see what they approve: have the admins run `cloudhsm-cli quorum request enforce`";
     (state.level() >= HAS_QUORUM_REQUESTS && state.has_any_quorum() && !state.enforces_requests())
         .then(|| Problem::new(ProblemKind::QuorumTokens, message))
+}
+
+fn one_admin_suffices(state: &State) -> Option<Problem> {
+    let cause = if state.quorum_values().cluster < 2 {
+        "open a backup, and so use every key: have the admins run `cloudhsm-cli quorum token-sign set-quorum-value --service cluster \
+         --value 2 --request REASON`"
+    } else if !state.has_dual_control() {
+        "gain the vote of anyone whose password they know: run `strongroom upgrade --raise`"
+    } else {
+        return None;
+    };
+    let message = format!("requests are enforced, but one admin is enough to {cause}");
+    state.enforces_requests().then(|| Problem::new(ProblemKind::OneAdminSuffices, message))
+}
+
+fn replaced_signing_keys(state: &State, now: ClusterTime) -> Option<Problem> {
+    let replaced = state.users().filter(|it| {
+        it.kit_key_ms != 0 && now.wall_ms.abs_diff(it.kit_key_ms) < REPLACED_KEY_NOTICE_MS
+    });
+    let names =
+        listed(replaced.map(|it| {
+            format!("{} at {}", it.name, calendar::extended_time(it.kit_key_ms / 1000))
+        }))?;
+    let message = format!(
+        "the recovery kit has replaced the signing key of the admin {names}, without a quorum: ask that admin whether they did it. \
+         This notice ends after 7 days"
+    );
+    Some(Problem::new(ProblemKind::SigningKeyReplaced, message))
 }
 
 fn failed_rotations(failures: &[(Handle, String)]) -> Option<Problem> {

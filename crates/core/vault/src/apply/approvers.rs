@@ -164,6 +164,10 @@ impl State {
 
     /// Refuses to delete a named approver without whom a key's quorum can't be reached.
     pub(super) fn check_not_named_approver(&self, user: &User) -> Result<(), Refusal> {
+        // Otherwise any user could make an admin permanent. The key keeps its quorum, and waits until the admin is undeleted.
+        if user.role == Role::Admin && self.has_dual_control() {
+            return Ok(());
+        }
         let is_needed = |access: &KeyPermissions| {
             access.approvers.contains_key(&user.id)
                 && self.present_voters(access) == access.highest_quorum()

@@ -173,6 +173,8 @@ fn fixed_user(id: UserId, name: &str, role: Role) -> User {
         curve_key: None,
         open_charges: Vec::new(),
         previous: None,
+        kit_key_ms: 0,
+        kit_unlock_ms: 0,
     }
 }
 

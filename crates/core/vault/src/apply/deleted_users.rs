@@ -27,7 +27,10 @@ impl State {
             .map(|key| key.retention.length_ms)
             .fold(self.new_retention().length_ms, u64::max);
         let retention = RetentionPeriod::new(self.now(), length_ms);
-        let is_kept = retention.length_ms > 0 || self.deleted.owned_by(id).next().is_some();
+        let awaited = self.awaited_users(id);
+        let is_kept = retention.length_ms > 0
+            || self.deleted.owned_by(id).next().is_some()
+            || awaited.contains(&id);
         let Some(User { name, role, epoch, signer, curve_key, .. }) =
             self.user(id).filter(|_| is_kept).cloned()
         else {
@@ -48,7 +51,9 @@ impl State {
         let keyless =
             || self.deleted_users().filter(|it| self.deleted.owned_by(it.id).next().is_none());
         if keyless().count() >= USERS_MAX {
-            let oldest = keyless().min_by_key(|user| user.retention.deleted_ms);
+            let oldest = keyless()
+                .filter(|it| !awaited.contains(&it.id))
+                .min_by_key(|user| user.retention.deleted_ms);
             self.forget_deleted_users(&oldest.map(|user| user.id).into_iter().collect());
         }
         self.key_events.kept_until_ms = retention.ends.wall_ms;

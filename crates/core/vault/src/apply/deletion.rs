@@ -5,15 +5,21 @@ use std::collections::BTreeSet;
 use cryptoki_sys::CKR_OBJECT_HANDLE_INVALID;
 
 use super::{Reply, bad};
+use crate::ancestry::ancestors;
 use crate::codec::{self, RecordKey};
 use crate::deletion::{DeletedKey, KEPT_RECORD_PREFIX, RetentionPeriod};
-use crate::level::LINKS_KEY_PARTS;
-use crate::limits::{EXPIRED_PER_ENTRY_MAX, KEEP_DELETED_SECONDS_MAX, RECORD_BYTES_MAX};
-use crate::refusal::prohibited;
+use crate::guard::{AttackGuard, is_enforced};
+use crate::level::{HAS_DUAL_CONTROL, LINKS_KEY_PARTS};
+use crate::limits::{
+    EXPIRED_PER_ENTRY_MAX, KEEP_DELETED_SECONDS_MAX, RECORD_BYTES_MAX, TEMPORARY_KEY_MS_MAX,
+};
+use crate::refusal::{failed, prohibited};
 use crate::rules::is_key;
+use crate::user_records::UserRecord;
 use crate::whole_key::LinkState;
 use crate::{
-    Action, Handle, KeyPermissions, ObjectSet, Outcome, Phase, Principal, Refusal, State, UserId,
+    Action, CompleteObject, Handle, KeyPermissions, Object, ObjectSet, Outcome, Phase, Principal,
+    Refusal, State, UserId,
 };
 
 impl State {
@@ -42,8 +48,8 @@ impl State {
     /// Deletes an object, and keeps it if it is a key or a key's certificate and the policy says so.
     pub(super) fn delete_object(&mut self, handle: Handle) {
         let Some(object) = self.object(handle).cloned() else { return };
-        if self.keeps_deleted_keys() && (is_key(&object.meta) || object.linked_key().is_some()) {
-            self.keep(handle, object.owner, self.object_set(&object));
+        if let Some(key) = self.plan_deletion(&object) {
+            self.keep(key);
         } else {
             let key = self.key_of(handle);
             self.remove_object(handle);
@@ -54,20 +60,75 @@ impl State {
 
     /// The same for a record, with its keys and children.
     pub(super) fn delete_user_record(&mut self, id: Handle) {
-        let is_kept = self.keeps_deleted_keys();
-        let kept = self.user_records.get(id).filter(|record| {
-            is_kept
-                && record.name.starts_with(KEPT_RECORD_PREFIX)
-                && record.content.parent.is_empty()
-        });
-        if let Some(record) = kept {
-            self.keep(id, record.owner, self.record_set(record));
+        if let Some(key) = self.user_records.get(id).and_then(|it| self.plan_record_deletion(it)) {
+            self.keep(key);
         }
         self.remove_user_record(id);
     }
 
-    /// Takes a set's objects out of the live tables, and stores it as a deleted key.
-    fn keep(&mut self, id: Handle, owner: UserId, set: ObjectSet) {
+    /// What is kept of an object that is deleted now.
+    pub(super) fn plan_deletion(&self, object: &Object) -> Option<DeletedKey> {
+        let is_kept =
+            self.keeps_deleted_keys() && (is_key(&object.meta) || object.linked_key().is_some());
+        is_kept.then(|| self.deleted_key(object.handle, object.owner, self.object_set(object)))
+    }
+
+    pub(super) fn plan_record_deletion(&self, record: &UserRecord) -> Option<DeletedKey> {
+        let is_kept = self.keeps_deleted_keys()
+            && record.name.starts_with(KEPT_RECORD_PREFIX)
+            && record.content.parent.is_empty();
+        is_kept.then(|| self.deleted_key(record.id, record.owner, self.record_set(record)))
+    }
+
+    /// Whether it stays for its whole period, however many keys its owner deletes.
+    pub(super) fn is_protected(&self, key: &DeletedKey) -> bool {
+        let needs_approval = |it: &CompleteObject| {
+            let has_quorum = || {
+                it.access.highest_quorum() > 1
+                    || ancestors(&it.object.meta).any(|it| it.was_guarded)
+            };
+            it.access.has_named_approvers() || (self.enforces_requests() && has_quorum())
+        };
+        let is_lasting = self.enforces_requests() && key.lifetime_ms >= TEMPORARY_KEY_MS_MAX;
+        (is_lasting || key.set.objects.iter().any(needs_approval))
+            && self.level() >= HAS_DUAL_CONTROL
+            && is_enforced(AttackGuard::ProtectedDeletions)
+    }
+
+    /// The owner's deleted key that goes first at the bound.
+    fn displaceable(&self, owner: UserId) -> Option<Handle> {
+        let keys = self.deleted.owned_by(owner).filter_map(|id| self.deleted.get(id));
+        // They come by rising lifetime, so all after a lasting and protected one are protected too.
+        let is_last = |it: &&DeletedKey| {
+            !self.is_protected(it)
+                || (self.enforces_requests() && it.lifetime_ms >= TEMPORARY_KEY_MS_MAX)
+        };
+        { keys }.find(is_last).filter(|it| !self.is_protected(it)).map(|it| it.id)
+    }
+
+    pub(super) fn check_room_for_deleted(&self, object: &Object) -> Result<(), Refusal> {
+        self.check_room_to_keep(object.owner, || self.plan_deletion(object))
+    }
+
+    /// Refuses a deletion that could only be kept by destroying a protected key.
+    pub(super) fn check_room_to_keep(
+        &self,
+        owner: UserId,
+        plan: impl FnOnce() -> Option<DeletedKey>,
+    ) -> Result<(), Refusal> {
+        if self.deleted.exceeds_bound(owner, 1)
+            && plan().is_some_and(|it| self.is_protected(&it))
+            && self.displaceable(owner).is_none()
+        {
+            return Err(failed(
+                "nothing was deleted: the key's owner has 10,000 deleted keys, or 32 MiB of them, that must all be kept. Wait until \
+                 the period of some has ended, or have the admins run `cloudhsm-cli key purge`",
+            ));
+        }
+        Ok(())
+    }
+
+    fn deleted_key(&self, id: Handle, owner: UserId, set: ObjectSet) -> DeletedKey {
         let (retention, now_ms) = (self.new_retention(), self.time_ms());
         // If the clock was set back, the key must not pass for a short-lived one.
         // A program may copy and delete a public key in a loop, so such a part has only its own age.
@@ -80,8 +141,12 @@ impl State {
             .filter(|_| self.level() >= LINKS_KEY_PARTS && !is_added);
         let created = set.objects.iter().map(|it| it.object.created_ms).chain(of_key);
         let lifetimes = created.map(|created_ms| created_ms.abs_diff(now_ms));
-        let key =
-            DeletedKey { id, owner, lifetime_ms: lifetimes.max().unwrap_or(0), retention, set };
+        DeletedKey { id, owner, lifetime_ms: lifetimes.max().unwrap_or(0), retention, set }
+    }
+
+    /// Takes a deleted key's objects out of the live tables, and stores it.
+    fn keep(&mut self, key: DeletedKey) {
+        let DeletedKey { id, owner, retention, .. } = key;
         let handles: Vec<Handle> = key.set.object_handles().collect();
         let is_storable = self.put_deleted(key);
         if !is_storable {
@@ -90,7 +155,9 @@ impl State {
             return handles.into_iter().for_each(|handle| self.remove_object(handle));
         }
         handles.iter().for_each(|handle| _ = self.unlist_object(*handle));
-        while let Some(excess) = self.deleted.excess(owner) {
+        while self.deleted.exceeds_bound(owner, 0)
+            && let Some(excess) = self.displaceable(owner)
+        {
             self.destroy_deleted(excess);
             self.progress.displaced_keys += 1;
         }
@@ -177,7 +244,11 @@ impl State {
     }
 
     /// The deleted keys with these ids, which `who` must be able to list.
-    fn named_deleted(&self, who: &Principal, ids: &[Handle]) -> Result<Vec<&DeletedKey>, Refusal> {
+    pub(super) fn named_deleted(
+        &self,
+        who: &Principal,
+        ids: &[Handle],
+    ) -> Result<Vec<&DeletedKey>, Refusal> {
         who.user().ok_or_else(Refusal::not_logged_in)?;
         let distinct = BTreeSet::from_iter(ids);
         if ids.is_empty() || ids.len() > EXPIRED_PER_ENTRY_MAX || distinct.len() < ids.len() {
@@ -201,7 +272,7 @@ impl State {
         for id in Vec::from_iter(self.deleted.due_keys(now).take(EXPIRED_PER_ENTRY_MAX)) {
             self.destroy_deleted(id);
         }
-        self.forget_deleted_users(&self.deleted.due_users(now).collect());
+        self.forget_deleted_users(&self.due_users(now).collect());
         Ok(Outcome::Done)
     }
 

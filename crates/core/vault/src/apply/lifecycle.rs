@@ -30,7 +30,9 @@ impl State {
             LifecycleCommand::TransferAndDeleteUser { name, role, to } => {
                 self.transfer_and_delete_user(who, (&name, role), &to)
             }
-            LifecycleCommand::Rescue { set, blobs } => self.rescue(who, set, blobs),
+            LifecycleCommand::Rescue { set, blobs, settings } => {
+                self.rescue(who, set, blobs, &settings)
+            }
             LifecycleCommand::InsertVersions { existing, versions } => {
                 self.insert_versions(who, existing, versions)
             }

@@ -1,16 +1,14 @@
 //! Logins: charged before the password is checked, opened or given back after.
 
-use cryptoki_sys::{
-    CKR_ACTION_PROHIBITED, CKR_PIN_INCORRECT, CKR_PIN_LOCKED, CKR_USER_PIN_NOT_INITIALIZED,
-};
+use cryptoki_sys::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED, CKR_USER_PIN_NOT_INITIALIZED};
 
 use super::Reply;
-use crate::level::{CHARGES_ARE_SETTLED, OWNER_UNLOCKS_ADMINS};
+use crate::level::CHARGES_ARE_SETTLED;
 use crate::limits::{LOGINS_MAX, SEEN_LOGINS_MAX};
 use crate::refusal::failed;
 use crate::{
-    Action, JoinPolicy, LogIndex, Login, LoginCharge, LoginId, Outcome, Personality, Principal,
-    Refusal, Role, State, User, UserId,
+    Action, LogIndex, Login, LoginCharge, LoginId, Outcome, Personality, Principal, Refusal, Role,
+    State, User, UserId,
 };
 
 impl State {
@@ -169,44 +167,6 @@ impl State {
         Ok(())
     }
 
-    /// Checks that the owner may unlock this user, and returns the user.
-    ///
-    /// # Errors
-    /// CKR_ACTION_PROHIBITED, with the reason.
-    pub fn unlockable_admin(&self, id: UserId, epoch: u64) -> Result<&User, Refusal> {
-        self.require_level(OWNER_UNLOCKS_ADMINS)?;
-        let admin = self.admin_under_owner(id)?.filter(|it| it.epoch == epoch && it.is_locked());
-        let problem = "the admin is not locked, or this unlock request was already used";
-        admin.ok_or_else(|| Refusal::new(CKR_ACTION_PROHIBITED, problem))
-    }
-
-    /// Refuses unless the owner may unlock this user or set its password.
-    pub(super) fn admin_under_owner(&self, id: UserId) -> Result<Option<&User>, Refusal> {
-        let refused = |message: &str| Err(Refusal::new(CKR_ACTION_PROHIBITED, message));
-        // Under the other policies the owner can add an HSM, and so read all keys anyway.
-        if matches!(self.join_policy(), JoinPolicy::Quorum { .. }) {
-            return refused(
-                "the owner cannot unlock an admin under the join policy `quorum`: another admin must set a new \
-                 password with `cloudhsm-cli user change-password`",
-            );
-        }
-        match self.user(id) {
-            Some(user) if user.role != Role::Admin => refused(
-                "the owner can unlock only admins: to unlock a crypto user, run `cloudhsm-cli user \
-                 change-password` as an admin",
-            ),
-            admin => Ok(admin),
-        }
-    }
-
-    pub(super) fn unlock_admin(&mut self, who: &Principal, id: UserId, epoch: u64) -> Reply {
-        self.authorise(who, &Action::Maintain)?;
-        let user = self.unlockable_admin(id, epoch)?.clone();
-        self.put_user(user.without_failures());
-        self.end_logins(id, None);
-        Ok(Outcome::Done)
-    }
-
     pub(super) fn close_logins(&mut self, who: &Principal, logins: Vec<LoginId>) -> Reply {
         for login in logins.iter().filter_map(|id| self.login(*id)) {
             self.authorise(who, &Action::CloseLogin(login.user))?;
@@ -261,7 +221,7 @@ mod tests {
             endorsement: crate::Endorsement::Provisioner,
             replaces: None,
         };
-        assert_eq!(ckr(vault.apply(Actor::System, add)), CKR_ACTION_PROHIBITED);
+        assert_eq!(ckr(vault.apply(Actor::System, add)), cryptoki_sys::CKR_ACTION_PROHIBITED);
     }
 
     #[test]

@@ -104,13 +104,18 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn approve_join(&mut self, who: &Principal, fingerprint: &Fingerprint) -> Reply {
+    pub(super) fn approve_join(
+        &mut self,
+        who: &Principal,
+        fingerprint: &Fingerprint,
+        admins: Vec<UserId>,
+    ) -> Reply {
         self.authorise(who, &Action::Govern)?;
-        let Some(admin) = who.user() else { return Err(Refusal::not_logged_in()) };
         let request = self.members.waiting.get(fingerprint).cloned();
         let mut request =
             request.ok_or_else(|| bad("no pending join request has this fingerprint"))?;
-        if request.approvals.insert(admin) {
+        if admins.iter().any(|it| !request.approvals.contains(it)) {
+            request.approvals.extend(admins);
             self.put_waiting(*fingerprint, request);
         }
         Ok(Outcome::Done)

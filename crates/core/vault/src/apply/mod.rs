@@ -10,6 +10,7 @@ mod cluster;
 mod deleted_users;
 mod deletion;
 mod departures;
+mod effects;
 mod last_use;
 mod lifecycle;
 mod links;
@@ -28,10 +29,12 @@ mod rotation;
 mod rules;
 mod secrets;
 mod security_domain;
+mod settings;
 mod shares;
 mod signers;
 mod transfer;
 mod trust;
+mod unlock;
 mod user_records;
 mod users;
 mod whole_key;
@@ -121,7 +124,13 @@ impl State {
             command => (self.check_tokens(&who, &command, None)?, None, command),
         };
         let needs_backup = command.needs_backup();
-        let outcome = self.execute(who, command)?;
+        let outcome = match (command, request.filter(|_| self.has_dual_control())) {
+            // Those who have signed count, because one person may know several passwords.
+            (Command::ApproveJoin { fingerprint }, Some(id)) => {
+                self.approve_join(&who, &fingerprint, self.signers_of(id))?
+            }
+            (command, _) => self.execute(who, command)?,
+        };
         self.link_created(&self.key_events.created.clone());
         if needs_backup {
             self.note_change();
@@ -212,8 +221,8 @@ impl State {
                 self.init_token(&who, label, so_verifier, so_epoch)
             }
             Command::InitPin { verifier } => self.init_pin(&who, verifier),
-            Command::CreateUser { name, role, verifier, factor } => {
-                self.create_user(&who, (&name, role), verifier, factor)
+            Command::CreateUser { name, role, verifier, factor, signing_key } => {
+                self.create_user(&who, (&name, role), verifier, factor, signing_key)
             }
             Command::DeleteUser { name, role } => self.delete_user(&who, &name, role),
             Command::ChangePassword { name, role, verifier } => {
@@ -249,7 +258,9 @@ impl State {
                 self.add_member(&who, member, &endorsement, replaces)
             }
             Command::RequestJoin { member } => self.request_join(&who, member),
-            Command::ApproveJoin { fingerprint } => self.approve_join(&who, &fingerprint),
+            Command::ApproveJoin { fingerprint } => {
+                self.approve_join(&who, &fingerprint, who.user().into_iter().collect())
+            }
             Command::BeginLeave { node } => self.begin_leave(&who, node),
             Command::CancelLeave { node, since } => self.cancel_leave(&who, node, since),
             Command::ReleaseMember { node, since, holder, secrets_epoch } => {

@@ -66,6 +66,7 @@ impl State {
     pub(super) fn destroy_object(&mut self, who: &Principal, handle: Handle) -> Reply {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.authorise(who, &Action::Destroy(object))?;
+        self.check_room_for_deleted(object)?;
         self.delete_object(handle);
         Ok(Outcome::Done)
     }

@@ -10,8 +10,8 @@ use crate::limits::OWNERSHIP_BYTES_MAX;
 use crate::refusal::prohibited;
 use crate::trust::GATEWAY_USERS;
 use crate::{
-    Action, Command, JoinPolicy, LogIndex, Outcome, PasswordVerifier, Principal, Refusal, Role,
-    State, User, UserId,
+    Action, Command, LogIndex, Outcome, PasswordVerifier, Principal, Refusal, Role, State, User,
+    UserId,
 };
 
 /// The SHA-256 of a customerCA's certificate.
@@ -96,7 +96,13 @@ impl State {
     ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         self.require_level(HAS_OWNERSHIP)?;
-        self.admin_under_owner(id)?.ok_or_else(|| bad("the admin no longer exists"))?;
+        if self.limits_owner() {
+            return Err(prohibited(
+                "the owner cannot reset a password under the join policy `quorum`: another admin must set a new one with \
+                 `cloudhsm-cli user change-password`",
+            ));
+        }
+        self.admin(id)?.ok_or_else(|| bad("the admin no longer exists"))?;
         check_verifier(&verifier)?;
         self.set_password(id, verifier, None);
         Ok(Outcome::Done)
@@ -141,7 +147,7 @@ impl State {
             )));
         }
         let is_enrolled = self.bindings().any(|it| it.user == user.id.0 && it.node != 0);
-        if !is_enrolled && matches!(self.join_policy(), JoinPolicy::Quorum { .. }) {
+        if !is_enrolled && self.limits_owner() {
             return Err(prohibited(format!(
                 "no server's gateway logs in as {}, so under the join policy `quorum` only an admin can set its password",
                 user.name
@@ -156,6 +162,7 @@ mod tests {
     use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD};
 
     use super::*;
+    use crate::JoinPolicy;
     use crate::testing::members::member;
     use crate::testing::{TestVault, ckr, verifier};
     use crate::trust::{LoginBinding, TrustChange};

@@ -59,7 +59,7 @@ impl State {
         self.put_user(User {
             epoch,
             previous: Some(Box::new(previous)),
-            ..user.with_password(verifier)
+            ..self.with_password(user, verifier)
         });
         Ok(Outcome::Done)
     }

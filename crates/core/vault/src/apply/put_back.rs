@@ -24,8 +24,14 @@ impl State {
         who: &Principal,
         mut set: ObjectSet,
         blobs: Vec<Vec<u8>>,
+        settings: &[CompleteObject],
     ) -> Reply {
         self.authorise(who, &Action::ManageUsers)?;
+        let restored = self.plan_settings(settings)?;
+        if !restored.is_empty() && set == ObjectSet::default() {
+            self.restore_settings(restored);
+            return Ok(Outcome::Done);
+        }
         set.objects.iter_mut().for_each(|it| self.admit(it));
         if blobs.len() != set.objects.len() || !self.is_well_formed(&set) {
             return Err(bad("the rescued objects are malformed"));
@@ -59,6 +65,7 @@ impl State {
             self.derive_running_deadlines(record);
             self.restart_waiting_period(record);
         }
+        self.restore_settings(restored);
         let handles: Vec<_> = set.objects.iter().map(|it| it.object.handle).collect();
         self.put_back(set);
         for handle in handles {
@@ -71,11 +78,12 @@ impl State {
     }
 
     /// Fits an object from a backup to this cluster's level, and to the parts of its key that are here.
-    fn admit(&self, arrival: &mut CompleteObject) {
+    pub(super) fn admit(&self, arrival: &mut CompleteObject) {
         if self.level() < LINKS_KEY_PARTS {
             // An older HSM does not see these fields, and all must reach the same state.
             (arrival.object.link, arrival.rules.key_policy, arrival.rules.key_created_ms) =
                 Default::default();
+            arrival.rules.transfer = None;
             return;
         }
         self.bind_arrival(arrival);
@@ -231,6 +239,17 @@ impl State {
                     if newer > 0 { (0, 0) } else { schedule };
                 self.put_rules(handle, rules);
             }
+            self.spread_key_policy(first);
+        }
+    }
+
+    /// A version may have been the newest when it was deleted, or until another arrived. It then lacks its key's policy.
+    fn spread_key_policy(&mut self, first: Handle) {
+        let latest = self.latest_version(first).filter(|_| self.level() >= LINKS_KEY_PARTS);
+        let Some(policy) = latest.map(|it| it.rules.key_wide_policy()) else { return };
+        for version in Vec::from_iter(self.stored_versions(first)) {
+            let own = self.stored_rules(version).map(|it| it.key_policy.intersection(&policy));
+            self.set_key_policy(vec![version], &own.unwrap_or_default());
         }
     }
 }

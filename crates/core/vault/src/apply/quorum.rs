@@ -8,6 +8,7 @@ use crate::codec::{self, RecordKey};
 use crate::level::{
     AUDIT_POLICY_HAS_QUORUM, HAS_QUORUM_REQUESTS, KEEPS_DELETED_KEYS, REPLICATION_HAS_QUORUM,
 };
+use crate::lifecycle::LifecycleCommand;
 use crate::limits::{QUORUM_MAX, QUORUM_TOKENS_MAX};
 use crate::quorum::{self, Approval, Service, TOKEN_SECONDS_MAX, Token, is_signed};
 use crate::refusal::{failed, prohibited};
@@ -33,12 +34,32 @@ impl State {
             .filter(|(service, key)| self.needs_quorum(*service, *key));
         let transferred =
             self.transfer_quorums(who, command)?.map(|(keys, _)| keys).unwrap_or_default();
-        let transferred = transferred.into_iter().map(|key| (Service::KeyManagement, key));
+        let keys = transferred.into_iter().chain(self.overridden_quorums(who, command));
+        let of_keys = keys.map(|key| (Service::KeyManagement, key));
         Ok(own
             .into_iter()
-            .chain(transferred)
+            .chain(of_keys)
             .map(|(service, key)| QuorumScope { service, key })
             .collect())
+    }
+
+    /// The keys whose own quorums must approve an admin's change to them, beside the admins'. No token can.
+    fn overridden_quorums(&self, who: &Principal, command: &Command) -> BTreeSet<Handle> {
+        match command {
+            Command::SetMeta { handle, .. }
+                if who.role() == Some(Role::Admin) && self.has_dual_control() =>
+            {
+                self.object(*handle)
+                    .and_then(|it| self.quorum_key(Service::KeyManagement, it))
+                    .into_iter()
+                    .collect()
+            }
+            Command::Lifecycle(command) => match &**command {
+                LifecycleCommand::Rescue { settings, .. } => self.settings_quorums(settings),
+                _ => BTreeSet::new(),
+            },
+            _ => BTreeSet::new(),
+        }
     }
 
     /// The tokens that a command uses up, if it came with approvals or needs some.
@@ -51,6 +72,13 @@ impl State {
         command: &Command,
         approval: Option<&Approval>,
     ) -> Result<Vec<u32>, Refusal> {
+        if let Some(key) = self.overridden_quorums(who, command).first() {
+            let cause = format!(
+                "the approvers of key {:#018x} must agree too: add --request REASON",
+                key.0
+            );
+            return Err(Service::KeyManagement.failed(cause));
+        }
         let mut tokens = match (self.service_of(who, command), approval) {
             (None, Some(_)) => {
                 return Err(bad("this operation needs no quorum: run it without an approval"));
@@ -62,7 +90,7 @@ impl State {
                 vec![self.check_approval(who, service, key, approval)?]
             }
             (Some((service, key)), None) if self.needs_quorum(service, key) => {
-                return Err(service.lacking());
+                return Err(self.missing_approval(who, command, service));
             }
             (_, None) => Vec::new(),
         };
@@ -74,6 +102,19 @@ impl State {
         Ok(tokens)
     }
 
+    /// CloudHSM's refusal, and the safe form of what needs a quorum only under dual control.
+    fn missing_approval(&self, who: &Principal, command: &Command, service: Service) -> Refusal {
+        match command {
+            Command::ChangeSigner { name, change, .. } if self.needs_enrolment(who, name, change) => service.failed(
+                "a password alone does not change a signing key. Add --request REASON for the admins to approve it, or replace \
+                 your key by itself with --present-key KEY",
+            ),
+            Command::ApproveJoin { .. } => service.failed("a login is no vote. Add --request REASON: each admin who signs counts"),
+            Command::SetMeta { .. } if service == Service::User => service.failed("add --request REASON"),
+            _ => service.lacking(),
+        }
+    }
+
     /// The quorum service and key of a command by `who`; `None` if it needs no quorum.
     fn service_of(&self, who: &Principal, command: &Command) -> Option<(Service, Handle)> {
         let admin = who.role() == Some(Role::Admin);
@@ -82,6 +123,14 @@ impl State {
             user.is_some_and(|user| Some(user.id) != who.user())
         };
         let service = match command {
+            Command::ChangeSigner { name, change, .. }
+                if self.needs_enrolment(who, name, change) =>
+            {
+                return Some((Service::User, Handle(0)));
+            }
+            Command::ApproveJoin { .. } if self.has_dual_control() => Service::Cluster,
+            // A trusted key can export others, and loses its other uses.
+            Command::SetMeta { .. } if admin && self.has_dual_control() => Service::User,
             Command::CreateUser { .. }
             | Command::DeleteUser { .. }
             | Command::InsertUser { .. } => Service::User,
@@ -141,6 +190,9 @@ impl State {
                 RequestCommand::File(_)
                 | RequestCommand::Approve { .. }
                 | RequestCommand::Deny(_)
+                | RequestCommand::DenySigned { .. }
+                | RequestCommand::UnlockByKey(_)
+                | RequestCommand::ReplaceKey(_)
                 | RequestCommand::Cancel(_)
                 | RequestCommand::Expire(_) => return None,
             },
@@ -304,12 +356,15 @@ impl State {
         Ok(())
     }
 
-    /// Spends the token of a key use or a replication, and changes nothing else.
+    /// Spends the token of a key use, a replication or the pruning of a log, and changes nothing else.
     pub(super) fn use_key(&self, who: &Principal, handle: Handle, service: Service) -> Reply {
         if (service, handle) == (Service::User, Handle(0)) && self.level() >= REPLICATION_HAS_QUORUM
         {
             self.authorise(who, &Action::ManageUsers)?;
             return Ok(Outcome::Done);
+        }
+        if (service, handle) == (Service::Cluster, Handle(0)) && self.has_dual_control() {
+            return self.authorise(who, &Action::PruneAudit).map(|()| Outcome::Done);
         }
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         // The engine has checked the use itself, which may be of a shared wallet key below this one.
@@ -453,6 +508,9 @@ impl State {
             _ => return Err(bad("the service must be user, quorum or cluster")),
         }
         self.check_enforceable(&record, None)?;
+        if service == Service::Cluster {
+            self.check_cluster_quorum(&record)?;
+        }
         Ok(record)
     }
 

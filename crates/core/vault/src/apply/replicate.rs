@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Reply, bad};
 use crate::attributes;
-use crate::level::LINKS_KEY_PARTS;
+use crate::level::{HAS_DUAL_CONTROL, LINKS_KEY_PARTS};
 use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX, SIGNER_KEY_BYTES_MAX};
 use crate::refusal::{failed, prohibited};
 use crate::rules::{KeyPolicy, KeyVersion, Rules};
@@ -30,9 +30,10 @@ impl State {
         self.insert_new(handle, object);
         self.note_replica(handle);
         self.put_access(handle, access);
+        let transfer = rules.transfer.filter(|_| self.level() >= HAS_DUAL_CONTROL);
         self.begin_rules(
             handle,
-            Rules { key_policy: KeyPolicy::default(), key_created_ms: None, ..rules },
+            Rules { key_policy: KeyPolicy::default(), key_created_ms: None, transfer, ..rules },
         );
         Ok(Outcome::Created(vec![handle]))
     }
@@ -89,8 +90,8 @@ impl State {
             }
             rules.key_created_ms = None;
             if self.level() < LINKS_KEY_PARTS {
-                // An older HSM does not see this field, and all must reach the same state.
-                rules.key_policy = KeyPolicy::default();
+                // An older HSM does not see these fields, and all must reach the same state.
+                (rules.key_policy, rules.transfer) = Default::default();
             } else if existing.is_some()
                 && let Some(object) = self.stored_complete(handle)
             {
@@ -108,16 +109,6 @@ impl State {
             .version_numbers(first)
             .map(|(_, key)| key)
             .find(|key| self.is_newest_version(*key));
-        if let Some(newest) =
-            named.filter(|it| self.level() >= LINKS_KEY_PARTS && existing.is_some() && *it >= start)
-        {
-            let policy = self.rules(newest).map(Rules::key_wide_policy).unwrap_or_default();
-            for version in Vec::from_iter(self.stored_versions(first)) {
-                // A replica must not loosen what was set here.
-                let own = self.stored_rules(version).map(|it| it.key_policy.intersection(&policy));
-                self.set_key_policy(vec![version], &own.unwrap_or_default());
-            }
-        }
         Ok(Outcome::Created(vec![named.unwrap_or(Handle(next.0 - 1))]))
     }
 
@@ -193,7 +184,9 @@ impl State {
                 Err(failed(format!("User replicate failed on {hsms} of {hsms} connections")))
             };
         }
-        let created = self.create_user(who, (name, role), verifier, None)?;
+        let key = signer.as_ref().filter(|it| it.quorum && self.has_dual_control());
+        self.check_key_is_own((UserId(0), role), key.map(|it| &*it.public_key))?;
+        let created = self.create_user(who, (name, role), verifier, None, None)?;
         if let (Outcome::UserCreated(id), Some(signer)) = (&created, signer)
             && let Some(user) = self.user(*id).cloned()
         {

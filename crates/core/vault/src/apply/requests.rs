@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::guard::{AttackGuard, is_enforced};
-use crate::level::HAS_QUORUM_REQUESTS;
+use crate::level::{HAS_DUAL_CONTROL, HAS_QUORUM_REQUESTS};
 use crate::lifecycle::LifecycleCommand;
 use crate::limits::{
     REQUEST_APPROVALS_MAX, REQUEST_SCOPES_MAX, REQUESTS_MAX, REQUESTS_PER_USER_MAX,
@@ -13,7 +13,7 @@ use crate::limits::{
 };
 use crate::quorum::Service;
 use crate::refusal::{failed, prohibited};
-use crate::requests::{self, QuorumRequest, QuorumScope, RequestCommand, RequestTerms};
+use crate::requests::{self, AdminKey, QuorumRequest, QuorumScope, RequestCommand, RequestTerms};
 use crate::state::QuorumRecord;
 use crate::whole_key::KeyCommand;
 use crate::{
@@ -33,7 +33,16 @@ impl State {
             RequestCommand::Approve { id, public_key, signature } => {
                 self.approve(who, id, public_key, &signature)?
             }
-            RequestCommand::Deny(id) => self.deny(who, id)?,
+            RequestCommand::Deny(id) => self.deny(who, id, None)?,
+            RequestCommand::DenySigned { id, public_key, signature } => {
+                self.deny(who, id, Some((&public_key, &signature)))?
+            }
+            RequestCommand::UnlockByKey(AdminKey { user, epoch, public_key }) => {
+                self.unlock_by_key(who, (user, epoch), &public_key)?
+            }
+            RequestCommand::ReplaceKey(AdminKey { user, epoch, public_key }) => {
+                self.replace_key(who, (user, epoch), public_key)?
+            }
             RequestCommand::Cancel(id) => {
                 let (user, request) = self.visible_request(who, id)?;
                 if request.requester != user.id {
@@ -63,7 +72,9 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn file_request(&mut self, who: &Principal, terms: RequestTerms) -> Reply {
+    fn file_request(&mut self, who: &Principal, mut terms: RequestTerms) -> Reply {
+        // An older HSM does not see this field, and all must reach the same state.
+        terms.effects.take_if(|_| self.level() < HAS_DUAL_CONTROL);
         let Principal::User { user: requester, role, .. } = *who else {
             return Err(Refusal::not_logged_in());
         };
@@ -80,7 +91,10 @@ impl State {
             if service.is_of_key() {
                 // The requester need not see it: it may be a wallet's key above the one that it uses.
                 self.object(*key).ok_or_else(Refusal::no_such_object)?;
-            } else {
+            } else if !(self.has_dual_control()
+                && (*service, role) == (Service::User, Role::CryptoUser))
+            {
+                // A crypto user asks the admins only for its own signing key.
                 self.authorise(who, &Action::ManageUsers)?;
             }
         }
@@ -160,8 +174,32 @@ impl State {
         })
     }
 
-    fn deny(&mut self, who: &Principal, id: u32) -> Result<(), Refusal> {
-        let (user, request) = self.visible_request(who, id)?;
+    /// The approvers whose signatures count for a request.
+    pub(super) fn signers_of(&self, id: u32) -> Vec<UserId> {
+        let tallies = self.quorum_request(id).map(|it| self.tallies(it)).unwrap_or_default();
+        tallies.iter().flat_map(|it| &it.approved_by).map(|it| it.id).collect()
+    }
+
+    fn deny(
+        &mut self,
+        who: &Principal,
+        id: u32,
+        signed: Option<(&[u8], &[u8])>,
+    ) -> Result<(), Refusal> {
+        let (mut user, request) = self.visible_request(who, id)?;
+        if let Some((public_key, signature)) = signed {
+            self.require_level(HAS_DUAL_CONTROL)?;
+            let is_valid = || {
+                requests::is_signed(
+                    public_key,
+                    &requests::denial_message(&request.terms.statement),
+                    signature,
+                )
+            };
+            user = self.signer_of(request, public_key).filter(|_| is_valid()).ok_or_else(|| {
+                prohibited(format!("this is not the key of an approver of request {id}: sign with the key that you registered"))
+            })?;
+        }
         if !self.is_approver_of(user, request) {
             return Err(prohibited(format!(
                 "only its approvers can deny request {id}: cancel it instead"
@@ -170,6 +208,12 @@ impl State {
         if request.terms.removed_users.contains(&user.id) {
             return Err(prohibited(format!(
                 "you can't deny request {id}, because it takes your own vote or password away"
+            )));
+        }
+        // With a second password, the person whom it removes could deny it after all.
+        if signed.is_none() && self.has_dual_control() && !request.terms.removed_users.is_empty() {
+            return Err(prohibited(format!(
+                "request {id} takes somebody's vote or password, so a denial needs your signing key: add --sign-with KEY"
             )));
         }
         let denied_by = request.denied_by.clone().or_else(|| Some(user.name.clone()));
@@ -214,6 +258,7 @@ impl State {
                 "request {id} is for another operation, or for other arguments"
             )));
         }
+        self.check_effects(who, request, command)?;
         match self.tallies(request).iter().find(|tally| tally.missing() > 0) {
             Some(tally) if is_enforced(AttackGuard::RequestApprovals) => {
                 Err(tally.scope.service.failed(format!("request {id} lacks approvals")))
@@ -270,7 +315,13 @@ impl State {
         command: &Command,
     ) -> Result<(), Refusal> {
         match command {
-            Command::CreateUser { name, .. } => self.check_name_is_free(name),
+            Command::CreateUser { name, role, factor, signing_key, .. } => {
+                self.check_name_is_free(name)?;
+                self.check_first_key(*role, factor.as_ref(), signing_key.as_deref())
+            }
+            Command::DestroyObject { handle } => {
+                self.object(*handle).map_or(Ok(()), |it| self.check_room_for_deleted(it))
+            }
             Command::DeleteUser { name, role } => {
                 self.check_user_deletion(who, name, *role).map(drop)
             }
@@ -304,7 +355,20 @@ impl State {
         self.authorise(who, &Action::ManageUsers)?;
         let record = QuorumRecord { enforces_requests, ..self.quorum.record.unwrap_or_default() };
         self.check_enforceable(&record, None)?;
+        self.check_cluster_quorum(&record)?;
         Ok(record)
+    }
+
+    /// One admin who sets the security domain can open a backup. Up to level 4 that was allowed, so other changes don't check it.
+    pub(super) fn check_cluster_quorum(&self, record: &QuorumRecord) -> Result<(), Refusal> {
+        let is_weak = record.enforces_requests && record.values.cluster < 2;
+        if is_weak && self.level() >= HAS_DUAL_CONTROL && is_enforced(AttackGuard::WeakestQuorum) {
+            return Err(prohibited(
+                "enforced requests need a `cluster` value of at least 2, or one admin could open a backup: see `quorum token-sign \
+                 set-quorum-value`",
+            ));
+        }
+        Ok(())
     }
 
     fn set_request_enforcement(&mut self, who: &Principal, enforced: bool) -> Result<(), Refusal> {

@@ -118,6 +118,7 @@ impl State {
         let mut before = self.rules(old).cloned().unwrap_or_default();
         let version = before.version.unwrap_or(KeyVersion { first: old, number, replaced: false });
         let mut rules = before.clone();
+        rules.transfer = None;
         let next = self.next_version(version.first).max(version.number.saturating_add(1));
         rules.version = Some(KeyVersion { number: next, ..version });
         if self.level() >= LINKS_KEY_PARTS {

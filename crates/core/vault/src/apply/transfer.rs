@@ -6,11 +6,11 @@ use super::deletion::refuse_duplicate;
 use super::{Reply, bad};
 use crate::ancestry::ancestors;
 use crate::guard::{AttackGuard, is_enforced};
-use crate::level::LINKS_KEY_PARTS;
+use crate::level::{HAS_DUAL_CONTROL, LINKS_KEY_PARTS};
 use crate::lifecycle::{LifecycleCommand, NewOwner};
 use crate::quorum::{self, Service};
 use crate::refusal::prohibited;
-use crate::rules::is_key;
+use crate::rules::{KeyTransfer, is_key};
 use crate::state::is_public_part;
 use crate::whole_key::LinkState;
 use crate::{
@@ -19,9 +19,10 @@ use crate::{
 };
 
 /// A transfer that has passed all checks.
-struct CheckedTransfer {
-    keys: BTreeSet<Handle>,
-    parties: [UserId; 2],
+pub(super) struct CheckedTransfer {
+    pub(super) keys: BTreeSet<Handle>,
+    /// The former owner, and the new.
+    pub(super) parties: [UserId; 2],
     /// The keys whose `key-management` quorums must approve.
     quorums: BTreeSet<Handle>,
 }
@@ -49,7 +50,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn plan_transfer(
+    pub(super) fn plan_transfer(
         &self,
         who: &Principal,
         handles: &[Handle],
@@ -105,7 +106,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn plan_user_transfer(
+    pub(super) fn plan_user_transfer(
         &self,
         who: &Principal,
         (name, role): (&str, Role),
@@ -226,10 +227,14 @@ impl State {
             .deleted
             .owned_by(parties[0])
             .filter(|it| self.level() >= LINKS_KEY_PARTS && whole_keys.contains(&self.key_of(*it)));
+        let from = self.owner_name(parties[0]).filter(|_| self.level() >= HAS_DUAL_CONTROL);
+        let origin = from
+            .map(|from| Box::new(KeyTransfer { from: from.to_owned(), time_ms: self.time_ms() }));
         for handle in Vec::from_iter(keys.iter().copied().chain(deleted)) {
-            self.update_stored(handle, |CompleteObject { object, access, .. }| {
-                (object.owner, object.version) = (owner, object.version.saturating_add(1));
-                access.remove_user(owner);
+            self.update_stored(handle, |part| {
+                part.give_to(owner);
+                let CompleteObject { object, rules, .. } = part;
+                rules.transfer = origin.clone().filter(|_| is_key(&object.meta));
                 // A public key that moves without a private key is no longer a part of it.
                 if object.linked_key().is_some_and(|key| !whole_keys.contains(&key)) {
                     object.link.iter_mut().for_each(|link| link.state = LinkState::Unlinked);

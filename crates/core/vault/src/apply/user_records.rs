@@ -29,6 +29,11 @@ impl State {
         }
         self.check_records(owner, &transaction)?;
         self.check_new_keys(who, &transaction.puts)?;
+        for record in
+            transaction.deletes.iter().filter_map(|name| self.user_records.named(owner, name))
+        {
+            self.check_room_to_keep(owner, || self.plan_record_deletion(record))?;
+        }
         let mut made = Vec::new();
         for RecordWrite { name, mut content, destroy, add } in transaction.puts {
             // An older HSM does not see this field, and all must reach the same state.

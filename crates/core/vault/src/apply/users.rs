@@ -19,6 +19,7 @@ impl State {
         (name, role): (&str, Role),
         verifier: PasswordVerifier,
         factor: Option<SignerKey>,
+        signing_key: Option<Vec<u8>>,
     ) -> Reply {
         self.authorise(who, &Action::ManageUsers)?;
         check_verifier(&verifier)?;
@@ -27,7 +28,9 @@ impl State {
             Role::CryptoUser => {}
             // The new admin could change the old one's password.
             Role::Admin => self.require_current_password(who)?,
-            Role::Auditor if factor.is_some() => return Err(auditor_has_no_key()),
+            Role::Auditor if factor.is_some() || signing_key.is_some() => {
+                return Err(auditor_has_no_key());
+            }
             Role::Auditor => self.require_level(HAS_AUDITORS)?,
             Role::UnactivatedAdmin | Role::ApplianceUser => {
                 return Err(bad("the role must be admin, crypto-user or auditor"));
@@ -35,6 +38,7 @@ impl State {
         }
         self.check_name_is_free(&name)?;
         self.check_room_for_user()?;
+        self.check_first_key(role, factor.as_ref(), signing_key.as_deref())?;
         let proven = factor.as_ref().map(|key| self.check_factor(who, key)).transpose()?;
         let signer = factor.map(|SignerKey { public_key, .. }| Signer {
             public_key,
@@ -44,6 +48,11 @@ impl State {
         let created = self.put_new_user((name, role), verifier, signer)?;
         if let Some(token) = proven {
             self.remove_token(token);
+        }
+        if let (Outcome::UserCreated(id), Some(key)) = (&created, signing_key)
+            && let Some(user) = self.user(*id).cloned()
+        {
+            self.put_user(user.with_signing_key(key));
         }
         Ok(created)
     }
@@ -169,7 +178,16 @@ impl State {
     ) {
         self.end_logins(id, keep);
         let Some(user) = self.user(id).cloned() else { return };
-        self.put_user(user.with_password(verifier));
+        self.put_user(self.with_password(user, verifier));
+    }
+
+    /// The user with a new password, unlocked, and without a previous password.
+    pub(super) fn with_password(&self, user: User, verifier: PasswordVerifier) -> User {
+        // CloudHSM: "Changing an MFA user's password drops the quorum registration."
+        let keeps_vote =
+            |signer: &Signer| signer.quorum && (!signer.mfa || self.has_dual_control());
+        let signer = user.signer.map(|signer| Signer { quorum: keeps_vote(&signer), ..signer });
+        User { verifier: Some(verifier), signer, previous: None, ..user }.without_failures()
     }
 
     /// Ends a user's password logins except `keep`, and voids earlier password checks. The previous password expires.

@@ -176,12 +176,17 @@ impl State {
                 );
                 Refusal::new(cause.ckr, message)
             })?;
+            self.check_room_for_deleted(part)?;
         }
         Ok(parts)
     }
 
     /// All live versions, for an owner who names the latest of them. An older one may have approvers who were removed since.
-    fn live_versions(&self, who: &Principal, handle: Handle) -> Result<Vec<&Object>, Refusal> {
+    pub(super) fn live_versions(
+        &self,
+        who: &Principal,
+        handle: Handle,
+    ) -> Result<Vec<&Object>, Refusal> {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.owns(who, object)?;
         let versions = Vec::from_iter(self.other_versions(handle).chain([handle]));
@@ -211,14 +216,18 @@ impl State {
         let before = arrival.clone();
         let CompleteObject { object, access, rules, .. } = arrival;
         let is_older = rules.version.map_or(1, |it| it.number) <= latest.version_number();
+        // A newer version may have rights that the older ones never had.
         if is_older {
             object.meta.flags =
                 object.meta.flags.restricted(latest.object.meta.flags.restrictions());
             access.shared.retain(|user| latest.access.shared.contains(user));
         }
-        // A clone's newer version has its own policy. One that was destroyed here has missed the changes since.
-        if is_older || latest.rules.version.is_some_and(|it| it.replaced) {
-            rules.key_policy = latest.rules.key_wide_policy();
+        rules.key_policy = latest.rules.key_wide_policy();
+        if latest.access.has_named_approvers() {
+            // They are named for all versions at once, and the former ones may have been removed for a reason.
+            access.approvers.clone_from(&latest.access.approvers);
+            (access.manage_quorum, access.use_quorum) =
+                (latest.access.manage_quorum, latest.access.use_quorum);
         }
         let is_restricted = arrival.object != before.object
             || arrival.access != before.access

@@ -5,6 +5,7 @@ use cryptoki_sys::*;
 use super::{Action, Principal, prohibited};
 use crate::attributes::{self, Attribute, AttributeValue};
 use crate::guard::{AttackGuard, is_enforced};
+use crate::quorum::Service;
 use crate::rules::{CKA_TAG, CKA_VERSION, is_key};
 use crate::{
     AttributeFlags, Handle, Object, ObjectMetadata, Personality, Phase, Refusal, Role, State,
@@ -55,7 +56,11 @@ impl State {
     }
 
     fn may_read(&self, who: &Principal, object: &Object, kind: u64) -> bool {
-        !attributes::is_material(&object.meta, kind) || self.owns(who, object).is_ok()
+        // With its value, the owner of a key could do without its quorum.
+        let has_quorum =
+            || self.has_dual_control() && self.quorum_key(Service::KeyManagement, object).is_some();
+        !attributes::is_material(&object.meta, kind)
+            || (self.owns(who, object).is_ok() && !has_quorum())
     }
 
     /// Whether `who` may see an object at all.

@@ -79,9 +79,10 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             so_epoch: *so_epoch,
         }),
         Command::InitPin { verifier } => To::InitPin(verifier_to(verifier)),
-        Command::CreateUser { name, role, verifier, factor } => {
+        Command::CreateUser { name, role, verifier, factor, signing_key } => {
             To::CreateUser(messages::NamedUser {
                 factor: factor.as_ref().map(quorum::key_to),
+                signing_key: signing_key.clone(),
                 ..named(name, *role, Some(verifier))
             })
         }
@@ -345,6 +346,7 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
             role: role_from(user.role)?,
             verifier: given_verifier(user.verifier)?,
             factor: user.factor.map(quorum::key_from),
+            signing_key: user.signing_key,
         },
         From::DeleteUser(user) => {
             Command::DeleteUser { name: user.name, role: role_from(user.role)? }
@@ -581,6 +583,8 @@ pub(super) fn user_to(user: &User) -> messages::User {
         epoch: user.epoch,
         signer: user.signer.as_ref().map(quorum::signer_to),
         curve_key: user.curve_key.clone(),
+        kit_unlock_ms: user.kit_unlock_ms,
+        kit_key_ms: user.kit_key_ms,
         previous: user.previous.as_deref().map(previous_to).map(Box::new),
     }
 }
@@ -603,6 +607,8 @@ pub(super) fn user_from(message: messages::User) -> Result<User, Error> {
         epoch: message.epoch,
         signer: message.signer.map(quorum::signer_from),
         curve_key: message.curve_key,
+        kit_unlock_ms: message.kit_unlock_ms,
+        kit_key_ms: message.kit_key_ms,
         previous: message
             .previous
             .map(|previous| previous_from(*previous).map(Box::new))
@@ -638,6 +644,7 @@ pub(super) fn named(
         role: role as u32,
         verifier: verifier.map(verifier_to),
         factor: None,
+        signing_key: None,
     }
 }
 

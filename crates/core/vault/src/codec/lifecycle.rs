@@ -80,6 +80,8 @@ struct RescueMessage {
     set: Option<ObjectSetMessage>,
     #[prost(bytes = "vec", repeated, tag = "2")]
     blobs: Vec<Vec<u8>>,
+    #[prost(message, repeated, tag = "3")]
+    settings: Vec<CompleteObjectMessage>,
 }
 
 #[derive(PartialEq, Message)]
@@ -198,8 +200,13 @@ pub(super) fn command_to(command: &LifecycleCommand) -> LifecycleMessage {
                 to,
             ))
         }
-        LifecycleCommand::Rescue { set, blobs } => {
-            LifecycleKind::Rescue(RescueMessage { set: Some(set_to(set)), blobs: blobs.clone() })
+        LifecycleCommand::Rescue { set, blobs, settings } => {
+            let settings = settings.iter().map(complete_to).collect();
+            LifecycleKind::Rescue(RescueMessage {
+                set: Some(set_to(set)),
+                blobs: blobs.clone(),
+                settings,
+            })
         }
         LifecycleCommand::InsertVersions { existing, versions } => {
             LifecycleKind::InsertVersions(InsertVersions {
@@ -251,8 +258,13 @@ pub(super) fn command_from(message: LifecycleMessage) -> Result<LifecycleCommand
                 to,
             }
         }
-        LifecycleKind::Rescue(RescueMessage { set, blobs }) => {
-            LifecycleCommand::Rescue { set: set_from(set.ok_or(Error::Malformed)?)?, blobs }
+        LifecycleKind::Rescue(RescueMessage { set, blobs, settings }) => {
+            let settings = settings.iter().map(complete_from).collect::<Result<_, _>>()?;
+            LifecycleCommand::Rescue {
+                set: set_from(set.ok_or(Error::Malformed)?)?,
+                blobs,
+                settings,
+            }
         }
         LifecycleKind::InsertVersions(InsertVersions { existing, versions, existing_number }) => {
             LifecycleCommand::InsertVersions {
@@ -277,34 +289,38 @@ pub fn decode_object_set(bytes: &[u8]) -> Result<ObjectSet, Error> {
     set_from(open_format(bytes, ENTRY_BYTES_MAX)?)
 }
 
-fn set_to(set: &ObjectSet) -> ObjectSetMessage {
-    let object = |it: &CompleteObject| CompleteObjectMessage {
+fn complete_to(it: &CompleteObject) -> CompleteObjectMessage {
+    CompleteObjectMessage {
         handle: it.object.handle.0,
         object: super::encode_object(&it.object),
         access: quorum::encode_access(&it.access),
         rules: rules::encode_rules(&it.rules),
         ledger: it.ledger.as_ref().map(rules::encode_ledger),
-    };
+    }
+}
+
+fn complete_from(it: &CompleteObjectMessage) -> Result<CompleteObject, Error> {
+    Ok(CompleteObject {
+        object: object_from(Handle(it.handle), &it.object)?,
+        access: quorum::access_record_from(&it.access)?,
+        rules: rules::decode_rules(&it.rules)?,
+        ledger: it.ledger.as_deref().map(rules::ledger_from).transpose()?,
+    })
+}
+
+fn set_to(set: &ObjectSet) -> ObjectSetMessage {
     let record =
         |it: &UserRecord| RecordEntry { id: it.id.0, record: user_records::encode_user_record(it) };
     ObjectSetMessage {
-        objects: set.objects.iter().map(object).collect(),
+        objects: set.objects.iter().map(complete_to).collect(),
         records: set.records.iter().map(record).collect(),
     }
 }
 
 fn set_from(message: ObjectSetMessage) -> Result<ObjectSet, Error> {
-    let object = |it: &CompleteObjectMessage| {
-        Ok(CompleteObject {
-            object: object_from(Handle(it.handle), &it.object)?,
-            access: quorum::access_record_from(&it.access)?,
-            rules: rules::decode_rules(&it.rules)?,
-            ledger: it.ledger.as_deref().map(rules::ledger_from).transpose()?,
-        })
-    };
     let record = |it: &RecordEntry| user_records::user_record_from(Handle(it.id), &it.record);
     let mut set = ObjectSet {
-        objects: message.objects.iter().map(object).collect::<Result<_, _>>()?,
+        objects: message.objects.iter().map(complete_from).collect::<Result<_, _>>()?,
         records: message.records.iter().map(record).collect::<Result<_, _>>()?,
     };
     // Most sets have one object, and a cluster may keep many.

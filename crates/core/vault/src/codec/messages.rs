@@ -247,6 +247,8 @@ pub(super) struct NamedUser {
     /// Only in `CreateUser`.
     #[prost(message, optional, tag = "4")]
     pub(super) factor: Option<quorum::SignerKeyMessage>,
+    #[prost(bytes = "vec", optional, tag = "15")]
+    pub(super) signing_key: Option<Vec<u8>>,
 }
 
 #[derive(PartialEq, Message)]
@@ -484,6 +486,10 @@ pub(super) struct User {
     pub(super) open_charges: Vec<LoginCharge>,
     #[prost(bytes = "vec", optional, tag = "10")]
     pub(super) curve_key: Option<Vec<u8>>,
+    #[prost(uint64, tag = "11")]
+    pub(super) kit_unlock_ms: u64,
+    #[prost(uint64, tag = "12")]
+    pub(super) kit_key_ms: u64,
 }
 
 #[derive(PartialEq, Message)]

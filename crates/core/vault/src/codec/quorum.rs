@@ -66,6 +66,8 @@ pub(super) struct ChangeSigner {
     pub(super) approval_data: Vec<u8>,
     #[prost(bytes = "vec", tag = "6")]
     pub(super) signature: Vec<u8>,
+    #[prost(bytes = "vec", tag = "15")]
+    endorsement: Vec<u8>,
 }
 
 /// A key that signs, and the proof of its private half.
@@ -236,13 +238,14 @@ pub(super) fn set_value_from(message: &QuorumServiceValue) -> Result<Command, Er
 }
 
 pub(super) fn key_to(key: &SignerKey) -> SignerKeyMessage {
-    let SignerKey { public_key, approval_data, signature } = key.clone();
+    // A new user has no key that could endorse this one.
+    let SignerKey { public_key, approval_data, signature, endorsement: _ } = key.clone();
     SignerKeyMessage { public_key, approval_data, signature }
 }
 
 pub(super) fn key_from(message: SignerKeyMessage) -> SignerKey {
     let SignerKeyMessage { public_key, approval_data, signature } = message;
-    SignerKey { public_key, approval_data, signature }
+    SignerKey { public_key, approval_data, signature, endorsement: Vec::new() }
 }
 
 pub(super) fn change_signer_to(user: messages::NamedUser, change: &SignerChange) -> ChangeSigner {
@@ -255,6 +258,7 @@ pub(super) fn change_signer_to(user: messages::NamedUser, change: &SignerChange)
             public_key: key.public_key.clone(),
             approval_data: key.approval_data.clone(),
             signature: key.signature.clone(),
+            endorsement: key.endorsement.clone(),
         },
         SignerChange::Drop { mfa } => {
             ChangeSigner { user, change: 2, mfa: *mfa, ..ChangeSigner::default() }
@@ -263,12 +267,14 @@ pub(super) fn change_signer_to(user: messages::NamedUser, change: &SignerChange)
 }
 
 pub(super) fn change_signer_from(message: ChangeSigner) -> Result<Command, Error> {
-    let ChangeSigner { user, change, mfa, public_key, approval_data, signature } = message;
+    let ChangeSigner { user, change, mfa, public_key, approval_data, signature, endorsement } =
+        message;
     let user = user.ok_or(Error::Malformed)?;
     let change = match change {
-        1 => {
-            SignerChange::Register { key: SignerKey { public_key, approval_data, signature }, mfa }
-        }
+        1 => SignerChange::Register {
+            key: SignerKey { public_key, approval_data, signature, endorsement },
+            mfa,
+        },
         2 => SignerChange::Drop { mfa },
         _ => return Err(Error::Invalid("signer change")),
     };

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use prost::{Message, Oneof};
 
 use super::{Error, entry, messages, open_format, quorum, seal_format};
+use crate::effects::ApprovedEffects;
 use crate::limits::RECORD_BYTES_MAX;
-use crate::requests::{QuorumRequest, QuorumScope, RequestCommand, RequestTerms};
+use crate::requests::{AdminKey, QuorumRequest, QuorumScope, RequestCommand, RequestTerms};
 use crate::{Command, Handle, PasswordVerifier, UserId};
 
 #[derive(PartialEq, Message)]
 pub(super) struct RequestCommandMessage {
-    #[prost(oneof = "RequestKind", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "RequestKind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     kind: Option<RequestKind>,
 }
 
@@ -31,6 +32,22 @@ enum RequestKind {
     SetEnforcement(bool),
     #[prost(message, tag = "7")]
     SetApprovers(ApproversMessage),
+    #[prost(message, tag = "8")]
+    DenySigned(ApproveMessage),
+    #[prost(message, tag = "9")]
+    UnlockByKey(AdminKeyMessage),
+    #[prost(message, tag = "10")]
+    ReplaceKey(AdminKeyMessage),
+}
+
+#[derive(PartialEq, Message)]
+struct AdminKeyMessage {
+    #[prost(uint32, tag = "1")]
+    user: u32,
+    #[prost(uint64, tag = "2")]
+    epoch: u64,
+    #[prost(bytes = "vec", tag = "3")]
+    public_key: Vec<u8>,
 }
 
 #[derive(PartialEq, Message)]
@@ -49,6 +66,10 @@ struct TermsMessage {
     expires_ms: u64,
     #[prost(uint32, repeated, tag = "7")]
     removed_users: Vec<u32>,
+    #[prost(bytes = "vec", optional, tag = "8")]
+    effects_hash: Option<Vec<u8>>,
+    #[prost(uint64, tag = "9")]
+    next_handle: u64,
 }
 
 #[derive(PartialEq, Message)]
@@ -93,7 +114,14 @@ struct RequestMessage {
 }
 
 pub(super) fn command_to(command: &RequestCommand) -> RequestCommandMessage {
+    let admin_key =
+        |AdminKey { user, epoch, public_key }| AdminKeyMessage { user: user.0, epoch, public_key };
     let kind = match command.clone() {
+        RequestCommand::DenySigned { id, public_key, signature } => {
+            RequestKind::DenySigned(ApproveMessage { id, public_key, signature })
+        }
+        RequestCommand::UnlockByKey(key) => RequestKind::UnlockByKey(admin_key(key)),
+        RequestCommand::ReplaceKey(key) => RequestKind::ReplaceKey(admin_key(key)),
         RequestCommand::File(terms) => RequestKind::File(terms_to(&terms)),
         RequestCommand::Approve { id, public_key, signature } => {
             RequestKind::Approve(ApproveMessage { id, public_key, signature })
@@ -113,7 +141,17 @@ pub(super) fn command_to(command: &RequestCommand) -> RequestCommandMessage {
 }
 
 pub(super) fn command_from(message: RequestCommandMessage) -> Result<RequestCommand, Error> {
+    let admin_key = |AdminKeyMessage { user, epoch, public_key }| AdminKey {
+        user: UserId(user),
+        epoch,
+        public_key,
+    };
     Ok(match message.kind.ok_or(Error::UnknownCommand)? {
+        RequestKind::DenySigned(ApproveMessage { id, public_key, signature }) => {
+            RequestCommand::DenySigned { id, public_key, signature }
+        }
+        RequestKind::UnlockByKey(key) => RequestCommand::UnlockByKey(admin_key(key)),
+        RequestKind::ReplaceKey(key) => RequestCommand::ReplaceKey(admin_key(key)),
         RequestKind::File(terms) => RequestCommand::File(terms_from(terms)?),
         RequestKind::Approve(ApproveMessage { id, public_key, signature }) => {
             RequestCommand::Approve { id, public_key, signature }
@@ -166,6 +204,8 @@ fn terms_to(terms: &RequestTerms) -> TermsMessage {
             .collect(),
         expires_ms: terms.expires_ms,
         removed_users: terms.removed_users.iter().map(|user| user.0).collect(),
+        effects_hash: terms.effects.map(|it| it.hash.to_vec()),
+        next_handle: terms.effects.map_or(0, |it| it.next_handle.0),
     }
 }
 
@@ -173,7 +213,9 @@ fn terms_from(message: TermsMessage) -> Result<RequestTerms, Error> {
     let scope = |it: &quorum::QuorumServiceValue| {
         Ok(QuorumScope { service: quorum::service_from(it.service)?, key: Handle(it.number) })
     };
+    let effects = |hash| ApprovedEffects { hash, next_handle: Handle(message.next_handle) };
     Ok(RequestTerms {
+        effects: message.effects_hash.map(hash_from).transpose()?.map(effects),
         salt: entry::sixteen(&message.salt, "salt")?,
         arguments_hash: hash_from(message.arguments_hash)?,
         password: message.password.map(entry::verifier_from),

@@ -134,6 +134,16 @@ struct RulesMessage {
     key_policy: Option<KeyPolicyMessage>,
     #[prost(uint64, optional, tag = "13")]
     key_created_ms: Option<u64>,
+    #[prost(message, optional, tag = "14")]
+    transfer: Option<TransferMessage>,
+}
+
+#[derive(PartialEq, Message)]
+struct TransferMessage {
+    #[prost(string, tag = "1")]
+    from: String,
+    #[prost(uint64, tag = "2")]
+    time_ms: u64,
 }
 
 #[derive(PartialEq, Message)]
@@ -326,6 +336,10 @@ fn rules_to(rules: &Rules) -> RulesMessage {
             networks: Some(networks_to(&it.networks)),
         }),
         key_created_ms: rules.key_created_ms,
+        transfer: rules
+            .transfer
+            .as_ref()
+            .map(|it| TransferMessage { from: it.from.clone(), time_ms: it.time_ms }),
         mechanisms: mechanisms.iter().copied().collect(),
         not_before_ms: *not_before_ms,
         not_after_ms: *not_after_ms,
@@ -364,8 +378,20 @@ fn rules_from_message(message: RulesMessage) -> Result<Rules, Error> {
         networks: networks_from(of_key.networks.unwrap_or_default())?,
         ..KeyPolicy::default()
     };
-    let RulesMessage { tags, rotate_every_s, rotate_at_ms, key_created_ms, .. } = message;
-    Ok(Rules { policy, key_policy, key_created_ms, tags, version, rotate_every_s, rotate_at_ms })
+    let RulesMessage { tags, rotate_every_s, rotate_at_ms, key_created_ms, transfer, .. } = message;
+    let transfer = transfer.map(|TransferMessage { from, time_ms }| {
+        Box::new(crate::rules::KeyTransfer { from, time_ms })
+    });
+    Ok(Rules {
+        transfer,
+        policy,
+        key_policy,
+        key_created_ms,
+        tags,
+        version,
+        rotate_every_s,
+        rotate_at_ms,
+    })
 }
 
 pub(crate) fn encode_ledger(ledger: &UseLedger) -> Vec<u8> {

@@ -6,9 +6,10 @@ use std::ops::Bound::{Excluded, Unbounded};
 use super::objects::{AttributeIndex, group_key, group_members};
 use crate::clock::ClusterTime;
 use crate::deletion::{DeletedKey, DeletedUser};
+use crate::level::HAS_DUAL_CONTROL;
 use crate::limits::{DELETED_BYTES_PER_OWNER_MAX, DELETED_KEYS_PER_OWNER_MAX, RECORD_BYTES_MAX};
 use crate::whole_key::LinkGroup;
-use crate::{CompleteObject, Handle, Object, Principal, Role, State, UserId};
+use crate::{CompleteObject, Handle, KeyPermissions, Object, Principal, Role, State, UserId};
 
 /// What a link adds to the record of an object.
 const LINK_BYTES_MAX: usize = 48;
@@ -69,12 +70,12 @@ impl DeletedTable {
         self.by_owner.get(&owner).into_iter().flat_map(|it| &it.by_lifetime_ms).map(|(_, id)| *id)
     }
 
-    /// The key that must go because its owner has too many.
-    pub(crate) fn excess(&self, owner: UserId) -> Option<Handle> {
-        let OwnerIndex { by_lifetime_ms, bytes } = self.by_owner.get(&owner)?;
-        let is_over = by_lifetime_ms.len() > DELETED_KEYS_PER_OWNER_MAX
-            || *bytes > DELETED_BYTES_PER_OWNER_MAX;
-        self.owned_by(owner).next().filter(|_| is_over)
+    /// Whether an owner has too many deleted keys, or would have with `more`.
+    pub(crate) fn exceeds_bound(&self, owner: UserId, more: usize) -> bool {
+        self.by_owner.get(&owner).is_some_and(|OwnerIndex { by_lifetime_ms, bytes }| {
+            by_lifetime_ms.len() + more > DELETED_KEYS_PER_OWNER_MAX
+                || *bytes > DELETED_BYTES_PER_OWNER_MAX
+        })
     }
 
     pub(crate) fn due_keys(&self, now: ClusterTime) -> impl Iterator<Item = Handle> {
@@ -193,7 +194,35 @@ impl State {
     /// Whether the period of a deleted key or user has ended.
     #[must_use]
     pub fn has_expired_deletions(&self, now: ClusterTime) -> bool {
-        self.deleted.due_keys(now).next().is_some() || self.deleted.due_users(now).next().is_some()
+        self.deleted.due_keys(now).next().is_some() || self.due_users(now).next().is_some()
+    }
+
+    /// The deleted users whose period has ended, and for whom no key waits.
+    pub(crate) fn due_users(&self, now: ClusterTime) -> impl Iterator<Item = UserId> {
+        let awaited = std::cell::LazyCell::new(|| self.awaited_users(UserId(0)));
+        self.deleted.due_users(now).filter(move |id| !awaited.contains(id))
+    }
+
+    /// The named approvers of the keys whose quorum can't be reached, also counting `leaving` as gone.
+    pub(crate) fn awaited_users(&self, leaving: UserId) -> BTreeSet<UserId> {
+        let lacks_voters = |it: &&KeyPermissions| {
+            let present =
+                it.approvers.keys().filter(|id| **id != leaving && self.user(**id).is_some());
+            present.count() < it.highest_quorum() as usize
+        };
+        let all =
+            self.accesses.iter().map(|(_, it)| it).take_while(|_| self.level() >= HAS_DUAL_CONTROL);
+        all.filter(lacks_voters).flat_map(|it| it.approvers.keys().copied()).collect()
+    }
+
+    /// The live keys that name a user as an approver, each by its first version.
+    #[must_use]
+    pub fn keys_naming(&self, id: UserId) -> BTreeSet<Handle> {
+        self.accesses
+            .iter()
+            .filter(|(_, it)| it.approvers.contains_key(&id))
+            .map(|(key, _)| self.first_version(key))
+            .collect()
     }
 
     /// A live or deleted object. Only these have a blob.

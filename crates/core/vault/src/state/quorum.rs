@@ -128,6 +128,10 @@ impl State {
             Service::Quorum => values.quorum,
             Service::Cluster => values.cluster,
             Service::KeyUsage => access.map_or(0, |access| access.use_quorum),
+            // Otherwise the owner alone could export the key, or add approvers.
+            Service::KeyManagement if self.has_dual_control() => {
+                access.map_or(0, KeyPermissions::highest_quorum)
+            }
             Service::KeyManagement => access.map_or(0, |access| access.manage_quorum),
             Service::Registration | Service::Login => 1,
         }

@@ -48,6 +48,11 @@ impl State {
         self.quorum.record.is_some_and(|record| record.enforces_requests)
     }
 
+    /// Whether requests are enforced, at a level where no sequence of one person's commands gets around them.
+    pub fn has_dual_control(&self) -> bool {
+        self.enforces_requests() && self.level() >= crate::level::HAS_DUAL_CONTROL
+    }
+
     /// Whether the admins or any key have a quorum.
     pub fn has_any_quorum(&self) -> bool {
         self.quorum_values().highest() > 1 || self.accesses.has_quorum_keys()

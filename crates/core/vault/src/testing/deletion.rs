@@ -368,8 +368,11 @@ fn rescue(vault: &mut TestVault, admin: Actor, backup: &State, label: &str) -> V
             set.append(missing);
         }
     }
-    let command =
-        Command::from(LifecycleCommand::Rescue { blobs: vec![vec![1]; set.objects.len()], set });
+    let command = Command::from(LifecycleCommand::Rescue {
+        blobs: vec![vec![1]; set.objects.len()],
+        set,
+        settings: Vec::new(),
+    });
     vault.must(admin, command.clone());
     assert_eq!(ckr(vault.apply(admin, command)), CKR_FUNCTION_FAILED);
     vault.check();

@@ -133,7 +133,7 @@ fn command() -> impl Strategy<Value = Command> {
         }),
         2 => password().prop_map(|verifier| Command::InitPin { verifier }),
         3 => (name(), role(), password(), option::of(signer_key())).prop_map(
-            |(name, role, verifier, factor)| Command::CreateUser { name, role, verifier, factor },
+            |(name, role, verifier, factor)| Command::CreateUser { name, role, verifier, factor, signing_key: None },
         ),
         1 => (name(), role()).prop_map(|(name, role)| Command::DeleteUser { name, role }),
         2 => (name(), role(), password())
@@ -417,6 +417,7 @@ fn signer_key() -> impl Strategy<Value = SignerKey> {
         public_key,
         approval_data,
         signature,
+        endorsement: Vec::new(),
     })
 }
 

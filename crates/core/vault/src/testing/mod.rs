@@ -244,6 +244,7 @@ pub(crate) fn create_user(name: &str, role: Role) -> Command {
         role,
         verifier: verifier("password"),
         factor: None,
+        signing_key: None,
     }
 }
 

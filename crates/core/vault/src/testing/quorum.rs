@@ -123,13 +123,19 @@ fn a_key_is_registered_by_who_has_its_private_half() {
         let change = SignerChange::Register { key, mfa };
         fixture.apply(who, Command::ChangeSigner { name, role, verifier: None, change })
     };
-    let wrong = SignerKey { public_key: spki(key(3)), approval_data: vec![1], signature: vec![2] };
+    let wrong = SignerKey {
+        public_key: spki(key(3)),
+        approval_data: vec![1],
+        signature: vec![2],
+        endorsement: Vec::new(),
+    };
     assert_eq!(ckr(register("mallory", "mallory", wrong, false)), CKR_ARGUMENTS_BAD);
     let approval_data = fixture.token("mallory", Service::Registration, Handle(0));
     let by = |number, data: &[u8]| SignerKey {
         public_key: spki(key(3)),
         approval_data: data.to_vec(),
         signature: sign(key(number), data),
+        endorsement: Vec::new(),
     };
     let mut register = |who: &str, name: &str, key: SignerKey, mfa| {
         let (name, role) = (name.to_owned(), Role::CryptoUser);
@@ -158,9 +164,20 @@ fn a_new_user_has_its_second_factor_or_is_not_made() {
     let create = |by: usize| {
         let signature = sign(key(by), &approval_data);
         let approval_data = approval_data.clone();
-        let factor = Some(SignerKey { public_key: spki(key(5)), approval_data, signature });
+        let factor = Some(SignerKey {
+            public_key: spki(key(5)),
+            approval_data,
+            signature,
+            endorsement: Vec::new(),
+        });
         let (name, role) = ("zoe".to_owned(), Role::CryptoUser);
-        Command::CreateUser { name, role, verifier: verifier("password"), factor }
+        Command::CreateUser {
+            name,
+            role,
+            verifier: verifier("password"),
+            factor,
+            signing_key: None,
+        }
     };
     let approval = fixture.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
     let by_another = fixture.approved("admin", approval.clone(), create(4));
@@ -344,7 +361,8 @@ fn auditor_cannot_register_a_key() {
     as_admins(&mut fixture, create_user("audrey", Role::Auditor)).expect("created");
     let approval_data = fixture.token("admin", Service::Registration, Handle(0));
     let signature = sign(key(0), &approval_data);
-    let key = SignerKey { public_key: spki(key(0)), approval_data, signature };
+    let key =
+        SignerKey { public_key: spki(key(0)), approval_data, signature, endorsement: Vec::new() };
     let (name, change) = ("audrey".to_owned(), SignerChange::Register { key, mfa: true });
     let register = Command::ChangeSigner { name, role: Role::Auditor, verifier: None, change };
     let refused = as_admins(&mut fixture, register).expect_err("an auditor");

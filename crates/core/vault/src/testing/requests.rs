@@ -8,7 +8,6 @@ use cryptoki_sys::*;
 
 use super::deletion::transfer;
 use super::members::member;
-use super::users::{key, sign, spki};
 use super::{TestVault, aes, ckr, create_user, verifier};
 use crate::clock::CLOCK_STEP_MS_MIN;
 use crate::codec::RecordKey;
@@ -120,7 +119,12 @@ fn registration_token(vault: &mut TestVault, admin: Actor, number: u8) -> Vec<u8
 fn registration(vault: &mut TestVault, admin: Actor, name: &str, number: u8) -> Command {
     let approval_data = registration_token(vault, admin, number);
     let signature = signing_key(number).sign(&approval_data).as_ref().to_vec();
-    let key = SignerKey { public_key: public_key(number), approval_data, signature };
+    let key = SignerKey {
+        public_key: public_key(number),
+        approval_data,
+        signature,
+        endorsement: Vec::new(),
+    };
     let (name, change) = (name.to_owned(), SignerChange::Register { key, mfa: false });
     Command::ChangeSigner { name, role: Role::Admin, verifier: None, change }
 }
@@ -135,6 +139,7 @@ pub(super) fn terms(service: Service, key: Handle) -> RequestTerms {
         scopes: [QuorumScope { service, key }].into(),
         removed_users: [].into(),
         expires_ms: EXPIRES_MS,
+        effects: None,
     }
 }
 
@@ -367,7 +372,9 @@ fn transfer_removes_only_the_former_owners_requests_for_the_key() {
 /// The fixture with requests enforced, which needs both its admins.
 fn enforced() -> TestRequests {
     let mut it = TestRequests::new();
-    it.vault.must(it.admin, Command::SetQuorumValue { service: Service::Quorum, value: 2 });
+    for service in [Service::Cluster, Service::Quorum] {
+        it.vault.must(it.admin, Command::SetQuorumValue { service, value: 2 });
+    }
     it.approved(it.admin, &[1, 2], RequestCommand::SetEnforcement(true).into()).expect("enforced");
     it
 }
@@ -385,36 +392,34 @@ fn enforcement_keeps_the_keys_that_a_quorum_needs() {
     let mut it = enforced();
     let (name, change) = ("ada".to_owned(), SignerChange::Drop { mfa: false });
     let drop = Command::ChangeSigner { name, role: Role::Admin, verifier: None, change };
-    let refused = it.apply(it.ada, drop).expect_err("one key would be left");
+    let refused = it.approved(it.ada, &[1, 2], drop).expect_err("one key would be left");
     assert!(refused.message.contains("a quorum needs 2 admins"), "{refused}");
 }
 
 #[test]
 fn admins_cannot_share_a_key_under_enforcement() {
-    for (mut it, code) in [(TestRequests::new(), CKR_OK), (enforced(), CKR_ARGUMENTS_BAD)] {
-        register(&mut it.vault, it.ada, "ada", 3);
-        let admins_key = registration(&mut it.vault, it.ada, "ada", 1);
-        assert_eq!(ckr(it.apply(it.ada, admins_key)), code);
-    }
+    let mut it = TestRequests::new();
+    let admins_key = registration(&mut it.vault, it.ada, "ada", 1);
+    it.vault.must(it.ada, admins_key);
+    let mut it = enforced();
+    let admins_key = registration(&mut it.vault, it.ada, "ada", 1);
+    let refused = it.approved(it.ada, &[1, 2], admins_key).expect_err("one key, two votes");
+    assert!(refused.message.contains("one key is one vote"), "{refused}");
 }
 
 #[test]
 fn enforcement_does_not_hold_back_an_admin_without_a_vote() {
     let mut it = enforced();
     let (name, role) = ("ann".to_owned(), Role::Admin);
-    let change =
-        |change| Command::ChangeSigner { name: name.clone(), role, verifier: None, change };
     it.approved(it.admin, &[1, 2], create_user(&name, role)).expect("created");
     let ann = it.vault.login(&name, role);
-    let approval_data = registration_token(&mut it.vault, ann, 3);
-    let signature = sign(key(0), &approval_data);
-    let key = SignerKey { public_key: spki(key(0)), approval_data, signature };
-    it.vault.must(ann, change(SignerChange::Register { key, mfa: true }));
-    let raise = Command::SetQuorumValue { service: Service::Cluster, value: 3 };
-    it.approved(it.admin, &[1, 2], raise).expect("three admins have keys");
-    // A new password drops an MFA key's quorum registration, which leaves two keys for a quorum of three.
-    it.vault
-        .must(ann, Command::ChangePassword { name: name.clone(), role, verifier: verifier("new") });
-    let ann = it.vault.login(&name, role);
-    it.vault.must(ann, change(SignerChange::Drop { mfa: true }));
+    it.vault.must(
+        ann,
+        Command::ChangeSigner {
+            name,
+            role,
+            verifier: None,
+            change: SignerChange::Drop { mfa: true },
+        },
+    );
 }

@@ -137,7 +137,12 @@ impl TestUsers {
     ) -> Result<Outcome, Refusal> {
         let approval_data = self.token(who, Service::Registration, Handle(0));
         let signature = sign(key(number), &approval_data);
-        let key = SignerKey { public_key: spki(key(number)), approval_data, signature };
+        let key = SignerKey {
+            public_key: spki(key(number)),
+            approval_data,
+            signature,
+            endorsement: Vec::new(),
+        };
         let role = if ADMINS.contains(&name) { Role::Admin } else { Role::CryptoUser };
         let change = SignerChange::Register { key, mfa };
         self.apply(

@@ -30,7 +30,7 @@ const TABLE_COLUMNS: [&str; 14] = [
 /// A longer cell is printed whole, and shifts the rest of its own line.
 const COLUMN_WIDTH_MAX: usize = 60;
 /// Paths into a key's JSON form. A column's name is its path with `_`.
-const CSV_COLUMNS: [&str; 30] = [
+const CSV_COLUMNS: [&str; 32] = [
     "/key",
     "/label",
     "/aliases",
@@ -61,6 +61,8 @@ const CSV_COLUMNS: [&str; 30] = [
     "/kept_until",
     "/belongs_to/key",
     "/belongs_to/name",
+    "/transferred/from",
+    "/transferred/time",
 ];
 
 /// The form of the output.

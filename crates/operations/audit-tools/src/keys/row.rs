@@ -162,6 +162,10 @@ impl KeyRow {
             "may_be_in_use_elsewhere": self.elsewhere(),
             "belongs_to": (!listed.is_ambiguous).then(|| json!({ "key": self.key_reference(), "name": self.key_name() })),
         });
+        if entry.transferred_ms > 0 {
+            key["transferred"] =
+                json!({ "from": entry.transferred_from, "time": time(entry.transferred_ms) });
+        }
         if listed.deleted_ms > 0 {
             key["deleted"] = time(listed.deleted_ms).into();
             key["kept_until"] = time(listed.kept_until_ms).into();

@@ -48,26 +48,33 @@ fn approval_setting(cluster: &ClusterInventory) -> &'static str {
 
 fn duties(summary: &LogSummary, Inventory { at, cluster, .. }: &Inventory) -> ReportSection {
     let row = |control: &str, in_place: bool, setting: String| json!({ "control": control, "in_place": in_place, "setting": setting, "record": at });
-    // An admin who can lower the quorum, or make more admins, is not bound by it.
-    let weakest = cluster.user_quorum.min(cluster.quorum_quorum);
+    // One admin can lower a quorum, make more admins, or open a backup, if that service needs nobody else.
+    let weakest = cluster.user_quorum.min(cluster.quorum_quorum).min(cluster.cluster_quorum);
+    let limit = match (weakest > 1, cluster.has_dual_control, cluster.enforces_requests) {
+        (true, true, _) | (false, _, false) => "",
+        (false, _, true) => "; one admin is enough: set all three to 2 or more",
+        (true, false, true) => {
+            "; one admin is enough, with a colleague's password: run `strongroom upgrade --raise`"
+        }
+        (true, false, false) => {
+            "; one admin is enough, with a colleague's password: see `quorum request enforce`"
+        }
+    };
     let quorums = format!(
-        "quorum values: user {}, quorum {}, cluster {}",
+        "quorum values: user {}, quorum {}, cluster {}{limit}",
         cluster.user_quorum, cluster.quorum_quorum, cluster.cluster_quorum
     );
+    let needs_two = weakest > 1 && cluster.has_dual_control;
     let admins: Vec<_> =
         cluster.users.iter().filter(|user| user.role == Role::Admin as u32).collect();
     let with_mfa = admins.iter().filter(|admin| admin.mfa).count();
     let mut rows = vec![
         row(
             "No single admin can make users or reset a key owner's password",
-            weakest > 1,
+            needs_two,
             quorums.clone(),
         ),
-        row(
-            "No single admin can change the cluster's policies",
-            weakest.min(cluster.cluster_quorum) > 1,
-            quorums,
-        ),
+        row("No single admin can change the cluster's policies", needs_two, quorums),
         row(
             "Approvers see the operation that they approve",
             cluster.enforces_requests,

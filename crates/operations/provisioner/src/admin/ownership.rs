@@ -6,8 +6,9 @@ use strongroom_pki::calendar;
 use strongroom_vault::level::HAS_OWNERSHIP;
 use strongroom_wire::admin::{AdminOperation, StatusReply};
 use strongroom_wire::ownership::{
-    AccessList, CatchUp, ListAccess, Ownership, RESET_GATEWAY_INFO, RESET_PASSWORD_INFO,
-    RecordCaller, ResetAdminPassword, ResetGatewayUser, SetOwnership,
+    AccessList, CatchUp, ListAccess, Ownership, REPLACE_KEY_INFO, RESET_GATEWAY_INFO,
+    RESET_PASSWORD_INFO, RecordCaller, ReplaceAdminKey, ResetAdminPassword, ResetGatewayUser,
+    SetOwnership,
 };
 
 use super::AdminClient;
@@ -59,6 +60,24 @@ impl AdminClient {
             ResetAdminPassword { name: name.to_owned(), sealed_password, signature: Vec::new() };
         request.signature = kit.customer_ca().sign_message(&request.statement(kit.cluster_id()))?.1;
         self.call(AdminOperation::ResetAdminPassword(request)).map(drop)
+    }
+
+    /// Gives an admin a new signing key, if `password` is that admin's.
+    pub fn replace_admin_key(
+        &mut self,
+        kit: &RecoveryKit,
+        (name, password): (&str, &[u8]),
+        public_key: Vec<u8>,
+    ) -> Result {
+        let sealed_password = self.seal_to_hsm(REPLACE_KEY_INFO, password)?;
+        let mut request = ReplaceAdminKey {
+            name: name.to_owned(),
+            sealed_password,
+            public_key,
+            signature: Vec::new(),
+        };
+        request.signature = kit.customer_ca().sign_message(&request.statement(kit.cluster_id()))?.1;
+        self.call(AdminOperation::ReplaceAdminKey(request)).map(drop)
     }
 
     /// Creates a gateway's user, or sets its password, unlocks it and ends its logins by password. It

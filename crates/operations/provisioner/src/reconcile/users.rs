@@ -132,7 +132,13 @@ pub fn create(client: &Client, login: &Login) -> Result<bool> {
     }
     let (user, password) = (login.user.clone(), login.password.as_bytes().to_vec());
     let role = Role::CryptoUser.into();
-    client.session(0).create_user(CreateUser { user, role, password, key: None })?;
+    client.session(0).create_user(CreateUser {
+        user,
+        role,
+        password,
+        key: None,
+        signing_key: Vec::new(),
+    })?;
     Ok(true)
 }
 

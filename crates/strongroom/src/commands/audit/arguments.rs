@@ -58,6 +58,9 @@ pub(crate) struct ExportOptions {
     /// Delete the archived records from the HSMs
     #[arg(long, requires = "archive")]
     pub(crate) prune: bool,
+    /// Under enforced requests: file a request with this reason for each HSM, and wait until the admins have approved it
+    #[arg(long, value_name = "REASON", requires = "prune")]
+    pub(crate) request: Option<String>,
 }
 
 #[derive(Args)]
@@ -113,6 +116,9 @@ pub(crate) struct PruneOptions {
     /// Exported logs. Keep them: after pruning, their records exist nowhere else
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
+    /// Under enforced requests: file a request with this reason for each HSM, and wait until the admins have approved it
+    #[arg(long, value_name = "REASON")]
+    pub(crate) request: Option<String>,
 }
 
 #[derive(Args)]

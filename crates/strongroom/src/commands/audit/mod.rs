@@ -31,7 +31,12 @@ pub(crate) fn run(command: AuditCommand) -> Result {
         AuditCommand::Prune(options) => {
             json_output::set(json!({ "files": [] }));
             let client = connect(&options.trust.region.region())?;
-            export::prune(&client, &options.trust.anchors()?, &options.files, &progress())
+            export::prune(
+                &client,
+                &options.trust.anchors()?,
+                (&options.files, options.request.as_deref()),
+                &progress(),
+            )
         }
         AuditCommand::Verify(options) => verify::run(
             &options.trust.anchors()?,
@@ -60,6 +65,7 @@ fn run_export(options: ExportOptions) -> Result {
         hsms: &options.hsms,
         interval_seconds: options.every,
         prune: options.prune,
+        request: options.request.as_deref(),
     };
     archive::run(&settings, options.trust.anchors()?, || connect(&region), &progress())
 }

@@ -44,7 +44,7 @@ fn approver_keeps_its_key_until_it_is_renewed() {
 
     let (mut owner, renew) = (team.login("alice"), set_approvers(key, &names, &["carol"]));
     let id = owner.file_approved(&renew);
-    assert!(owner.statement(id).details.concat().contains("REPLACES the signing key of carol"));
+    assert!(owner.statement(id).details.concat().contains("ask carol whether that key is theirs"));
     owner.run(&renew).unwrap();
     assert_eq!(votes(), [false, true]);
 }

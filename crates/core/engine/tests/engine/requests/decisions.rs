@@ -12,7 +12,7 @@ use crate::support::*;
 const DAY_MS: u64 = 86_400_000;
 
 fn deny(id: u32) -> Operation {
-    Operation::DenyRequest(DenyRequest { id })
+    Operation::DenyRequest(DenyRequest { id, public_key: Vec::new(), signature: Vec::new() })
 }
 
 #[test]

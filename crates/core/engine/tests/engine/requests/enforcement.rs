@@ -1,23 +1,11 @@
 //! A cluster that has turned quorum tokens off.
 
 use cryptoki_sys::*;
-use strongroom_wire::message::{
-    ChangeMfa, ChangePassword, EnforceRequests, GenerateQuorumToken, Operation, QuorumService, Role,
-};
+use strongroom_wire::message::{ChangePassword, GenerateQuorumToken, Operation, QuorumService};
 
 use super::team::*;
-use crate::quorum::{approval, cmac, log_in_signed, token};
+use crate::quorum::{approval, cmac, token};
 use crate::support::*;
-
-fn enforce(enforced: bool) -> Operation {
-    Operation::EnforceRequests(EnforceRequests { enforced })
-}
-
-fn enforcing() -> QuorumFixture {
-    let team = QuorumFixture::with_admin_quorums();
-    team.run("admin", &enforce(true));
-    team
-}
 
 fn drop_signing_key(name: &str) -> Operation {
     let mut change = ChangePassword::default();
@@ -67,21 +55,8 @@ fn enforcement_refuses_tokens_until_it_is_turned_off() {
 }
 
 #[test]
-fn registration_and_mfa_go_on() {
-    let team = enforcing();
-    let mut alice = team.login("alice");
-    ApproverKey::of("another").register(&mut alice).unwrap();
-    let (user, role) = ("alice".to_owned(), Role::CryptoUser.into());
-    let key = Some(rsa_key(0).proof(&mut alice));
-    alice.done(Operation::ChangeMfa(ChangeMfa { user, role, key, password: Vec::new() }));
-    let mut client = team.hsm.client();
-    client.log_in("alice", Role::CryptoUser, PASSWORD).unwrap_err();
-    assert_eq!(log_in_signed(&mut client, PASSWORD, rsa_key(0), &[7; 32], &[7; 32]), Ok(()));
-}
-
-#[test]
 fn deleting_a_key_needs_its_higher_value() {
-    let team = enforcing();
+    let team = QuorumFixture::enforcing();
     let mut alice = team.login("alice");
     for (manage_quorum, use_quorum) in [(1, 3), (3, 2)] {
         let key = team.key(shared(manage_quorum, use_quorum));
@@ -96,12 +71,12 @@ fn deleting_a_key_needs_its_higher_value() {
 
 #[test]
 fn enforcement_keeps_its_values_and_enough_admins() {
-    let team = enforcing();
+    let team = QuorumFixture::enforcing();
     let mut admin = team.login("admin");
-    for service in [QuorumService::User, QuorumService::Quorum] {
-        admin.assert_refused(&quorum_value(service, 1), "values of at least 2");
+    for service in [QuorumService::User, QuorumService::Quorum, QuorumService::Cluster] {
+        admin.assert_refused(&quorum_value(service, 1), "of at least 2");
     }
-    team.login("adam").done(drop_signing_key("adam"));
+    team.run("admin", &drop_signing_key("adam"));
     admin.assert_refused(&quorum_value(QuorumService::Cluster, 3), "only 2 would have a key");
     admin.assert_refused(&delete_user("ada"), "only 1 would have a key");
     team.login("ada").assert_refused(&drop_signing_key("ada"), "only 1 would have a key");

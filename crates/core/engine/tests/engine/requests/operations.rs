@@ -382,7 +382,7 @@ fn requests_need_level_4() {
         cancel(1),
         Operation::ListRequests(ListRequests::default()),
         Operation::ApproveRequest(ApproveRequest::default()),
-        Operation::DenyRequest(DenyRequest { id: 1 }),
+        Operation::DenyRequest(DenyRequest::default()),
         Operation::RegisterQuorumKey(RegisterQuorumKey { key: proof }),
     ] {
         alice.assert_refused(&operation, "--raise");

@@ -55,6 +55,13 @@ impl QuorumFixture {
         team
     }
 
+    /// The same with requests enforced.
+    pub(crate) fn enforcing() -> Self {
+        let team = Self::with_admin_quorums();
+        team.run("admin", &enforce(true));
+        team
+    }
+
     pub(crate) fn login(&self, name: &str) -> Client {
         self.hsm.logged_in(name, role(name))
     }
@@ -194,7 +201,7 @@ impl ApproverKey {
         info.unwrap().as_ref().to_vec()
     }
 
-    fn sign(&self, message: &[u8]) -> Vec<u8> {
+    pub(crate) fn sign(&self, message: &[u8]) -> Vec<u8> {
         let random = SystemRandom::new();
         match self {
             Self::Ed25519(key) => key.sign(message).as_ref().to_vec(),
@@ -219,7 +226,12 @@ impl ApproverKey {
         }
         let approval_data = token(client, QuorumService::Registration, 0);
         let signature = self.sign(&approval_data);
-        SignerKey { public_key: self.public_key(), approval_data, signature }
+        SignerKey {
+            public_key: self.public_key(),
+            approval_data,
+            signature,
+            endorsement: Vec::new(),
+        }
     }
 
     pub(crate) fn register(&self, client: &mut Client) -> Result<(), Refused> {
@@ -290,4 +302,8 @@ pub(crate) fn transfer(handle: u64, name: &str) -> Operation {
 
 pub(crate) fn cancel(id: u32) -> Operation {
     Operation::CancelRequest(CancelRequest { id })
+}
+
+pub(crate) fn enforce(enforced: bool) -> Operation {
+    Operation::EnforceRequests(strongroom_wire::message::EnforceRequests { enforced })
 }

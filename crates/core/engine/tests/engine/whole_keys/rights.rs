@@ -185,8 +185,30 @@ fn replica_does_not_loosen_the_policy_of_older_versions() {
     there.done(set_rules(replica, only(&[CKM_ECDSA])));
     let older = find_all(there);
     let fourth = rotate(here, newest).1;
-    replicate(here, there, fourth);
-    assert!(older.iter().all(|it| there.refused(ecdsa(*it)) == CKR_MECHANISM_INVALID));
+    let fourth = replicate(here, there, fourth);
+    there.done(set_rules(fourth, SetKeyRules { not_before_ms: Some(1), ..SetKeyRules::default() }));
+    assert!(
+        older.iter().chain([&fourth]).all(|it| there.refused(ecdsa(*it)) == CKR_MECHANISM_INVALID)
+    );
+}
+
+#[test]
+fn version_that_was_deleted_as_the_newest_gets_the_policy_of_its_successor() {
+    let (source, clone) = (cluster(LEVEL), cluster(LEVEL));
+    let (here, there) = (&mut source.alice(), &mut clone.alice());
+    let replicate = |here: &mut Client, there: &mut Client, handle| {
+        let parcel = extracted(here, there, ExtractMasked { all_versions: true, ..key(handle) });
+        there.object(parcel.unwrap())
+    };
+    let [.., third] = versions(here);
+    let deleted = replicate(here, there, third);
+    there.done(destroy(deleted));
+    let fourth = rotate(here, third).1;
+    here.done(destroy(third));
+    let newest = replicate(here, there, fourth);
+    there.done(set_rules(newest, only(&[CKM_ECDSA])));
+    there.done(undelete(&[deleted]));
+    assert_eq!(there.refused(ecdsa(deleted)), CKR_MECHANISM_INVALID);
 }
 
 #[test]

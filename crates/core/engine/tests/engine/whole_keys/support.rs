@@ -178,7 +178,10 @@ pub(super) fn rescue(hsm: &Hsm, backup: &Memory, handle: u64) {
         }
     }
     let checker = MaskedObjectChecker::new(backup.epochs.clone(), old.masking_domain());
-    let masked = hsm.engine.seal_rescue(&missing, &checker, &backup.blobs.lock().unwrap()).unwrap();
+    let masked = hsm
+        .engine
+        .seal_rescue((&missing, Vec::new()), &checker, &backup.blobs.lock().unwrap())
+        .unwrap();
     hsm.admin().done(Operation::InsertMasked(InsertMasked { masked }));
 }
 

@@ -77,6 +77,7 @@ pub(crate) fn set_up(mut apply: impl FnMut(Entry) -> Outcome) -> Owner {
         role: Role::CryptoUser,
         verifier: verifier(),
         factor: None,
+        signing_key: None,
     };
     let Outcome::UserCreated(user) = apply(entry(Actor::Login(admin), create)) else {
         panic!("no user was created")
