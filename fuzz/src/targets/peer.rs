@@ -45,7 +45,14 @@ pub(super) fn request_seeds() -> Vec<Vec<u8>> {
         PeerOperation::SnapshotChunk(chunk),
     ]
     .into_iter()
-    .map(|operation| PeerRequest { fence: 1, from: 2, to: 3, delays, operation: Some(operation) })
+    .map(|operation| PeerRequest {
+        fence: 1,
+        from: 2,
+        to: 3,
+        delays,
+        operation: Some(operation),
+        disk_room: None,
+    })
     .map(|request| request.encode_to_vec())
     .collect()
 }
@@ -59,7 +66,8 @@ pub(super) fn reply_seeds() -> Vec<Vec<u8>> {
     ]
     .into_iter()
     .map(|result| {
-        PeerReply { fence: 1, clock_ms: 2, delays: None, result: Some(result) }.encode_to_vec()
+        PeerReply { fence: 1, clock_ms: 2, delays: None, result: Some(result), disk_room: None }
+            .encode_to_vec()
     })
     .collect()
 }

@@ -46,7 +46,7 @@ pub(crate) fn run<I: AsFd>(
             Err(error) => Err(error),
         };
         all_good &= result.is_ok();
-        writeln!(out, "{}", output::render(&result))?;
+        output::write(&mut *out, &result)?;
         out.flush()?;
         if let Err(Error::Terminal(_)) = result {
             break;

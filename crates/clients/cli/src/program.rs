@@ -1,7 +1,6 @@
 //! `cloudhsm-cli`: from the command line to the exit code.
 
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::{Parser as _, ValueEnum as _};
@@ -200,7 +199,7 @@ fn parse_role(prefix: &str, role: &str) -> Result<Role> {
 }
 
 fn finish(result: &Result<Value>) -> ExitCode {
-    let written = writeln!(std::io::stdout(), "{}", output::render(result));
+    let written = output::write(std::io::stdout(), result);
     exit(result.is_ok() && written.is_ok())
 }
 

@@ -8,12 +8,12 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock, RwLock};
 
-use strongroom_client::{Call, Client, ClientOptions, Config, Error};
+use strongroom_client::{Call, Client, ClientOptions, Config, Error, Search};
 use strongroom_ffi_support::fork::{PerProcess, watch};
 use strongroom_ffi_support::lock::{lock, read, write};
 use strongroom_ffi_support::shared::SharedSlotVersion;
 use strongroom_ffi_support::{library, log};
-use strongroom_wire::message::{Attribute, FindObjects, Operation, Outcome, Template};
+use strongroom_wire::message::{Attribute, Operation, Outcome, Template};
 
 use crate::error::{ErrorReason, ProviderError, Result, not_logged_in};
 use crate::login::SharedLogin;
@@ -198,7 +198,11 @@ pub(crate) fn value(handle: u64) -> Result<Vec<u8>> {
 }
 
 /// The first `max` objects that have all of `attributes`.
-pub(crate) fn find(attributes: &[Attribute], max: u32) -> Result<Vec<u64>> {
-    let template = Some(Template { attributes: attributes.to_vec() });
-    Ok(Hsm.find_objects(FindObjects { template, after: 0, max, kinds: Vec::new() })?.handles)
+pub(crate) fn find(attributes: &[Attribute]) -> Result<Vec<u64>> {
+    let (mut search, mut handles) =
+        (Search::new(Template { attributes: attributes.to_vec() }), Vec::new());
+    while let Some(page) = search.next_page(Hsm)? {
+        handles.extend(page.handles);
+    }
+    Ok(handles)
 }

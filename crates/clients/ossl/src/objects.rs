@@ -9,9 +9,6 @@ use crate::hsm::{self, Hsm, number};
 use crate::key::Key;
 use crate::uri::Uri;
 
-/// The most objects to load for one URI.
-const OBJECTS_MAX: u32 = 256;
-
 /// One object.
 pub(crate) enum Object {
     /// A key pair, or a public key.
@@ -30,7 +27,7 @@ pub(crate) fn named(uri: &Uri, openssl: (u32, u32), all_types: bool) -> Result<V
     }
     let mut found = Vec::new();
     let mut unsupported = Ok(());
-    let mut handles = hsm::find(&uri.attributes, OBJECTS_MAX)?;
+    let mut handles = hsm::find(&uri.attributes)?;
     if all_types && handles.len() > 1 {
         match_certificates(&mut handles)?;
     }
@@ -110,7 +107,7 @@ pub(crate) fn aes_key(uri: &Uri) -> Result<u64> {
     let mut attributes = uri.attributes.clone();
     attributes.push(number(CKA_CLASS, CKO_SECRET_KEY));
     attributes.push(number(CKA_KEY_TYPE, CKK_AES));
-    let found = if uri.is_of_this_token()? { hsm::find(&attributes, 2)? } else { Vec::new() };
+    let found = if uri.is_of_this_token()? { hsm::find(&attributes)? } else { Vec::new() };
     match found[..] {
         [key] => Ok(key),
         [] => Err(ProviderError::new(

@@ -16,7 +16,7 @@ use strongroom_client::{Call, UnexpectedReply};
 use strongroom_crypto::mechanism::{
     ChainingState, Chunking, Mechanism as Entry, MechanismKind, ParameterForm,
 };
-use strongroom_wire::limits::DATA_BYTES_MAX;
+use strongroom_wire::limits::{CIPHERTEXT_BYTES_MAX, DATA_BYTES_MAX};
 use strongroom_wire::message::{self, Decrypt, Encrypt, GcmParameter, Parameter};
 use strongroom_wire::wipe::Wiped;
 
@@ -46,6 +46,14 @@ impl Direction {
         match self {
             Self::Encrypt => CKR_DATA_LEN_RANGE,
             Self::Decrypt => CKR_ENCRYPTED_DATA_LEN_RANGE,
+        }
+    }
+
+    /// The most input of one request. Whatever was encrypted must fit, with its tag.
+    fn bytes_max(self) -> usize {
+        match self {
+            Self::Encrypt => DATA_BYTES_MAX,
+            Self::Decrypt => CIPHERTEXT_BYTES_MAX,
         }
     }
 }
@@ -173,7 +181,7 @@ impl CipherOperation {
         }
         let now = self.update_length(input.len());
         if now == 0 {
-            if self.held.len() + input.len() > DATA_BYTES_MAX {
+            if self.held.len() + input.len() > self.direction.bytes_max() {
                 return Err(Ckr(self.direction.length_error()));
             }
             self.held.append(input);
@@ -332,7 +340,7 @@ impl CipherOperation {
                     Some(Parameter::Gcm(gcm)) => gcm.aad.len(),
                     _ => 0,
                 };
-                if all + aad > DATA_BYTES_MAX {
+                if all + aad > self.direction.bytes_max() {
                     return Err(Ckr(self.direction.length_error()));
                 }
                 let data = [&self.held, input].concat();

@@ -179,6 +179,7 @@ fn of_change(change: &ChangeRecord) -> Value {
         put("claimed_caller", true, callers::to_json(caller));
     }
     put("previous_password", change.previous_password, json!(true));
+    put("cap_percent", change.cap_percent != 0, json!(change.cap_percent));
     put(
         "keep_previous_seconds",
         change.keep_previous_seconds.is_some(),

@@ -89,6 +89,7 @@ const TABLE: &[(&str, &str, u32)] = &[
     ("renew-login", "SR_RENEW_LOGIN", 0x9029),
     ("assume-kms-role", "SR_ASSUME_KMS_ROLE", 0x902a),
     ("reset-gateway-user", "SR_RESET_GATEWAY_USER", 0x902b),
+    ("set-user-cap", "SR_SET_USER_CAP", 0x902c),
     ("begin-leave", "SR_BEGIN_LEAVE", 0x9015),
     ("cancel-leave", "SR_CANCEL_LEAVE", 0x9016),
     ("release-member", "SR_RELEASE_MEMBER", 0x9017),

@@ -130,6 +130,9 @@ pub struct ChangeRecord {
     /// For `set-ownership` and `restore-backup`: how it has changed the rules about appliances, in words.
     #[prost(string, repeated, tag = "46")]
     pub appliance_changes: Vec<String>,
+    /// For `set-user-cap`: the new cap; 100 for none.
+    #[prost(uint32, tag = "50")]
+    pub cap_percent: u32,
 }
 
 /// A key's label.

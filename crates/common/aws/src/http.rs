@@ -54,10 +54,22 @@ impl HttpServer {
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
     {
+        self.serve_admitted(move |_| Some(handle.clone()), stop).await;
+    }
+
+    /// The same with a handler for each connection. A connection for which `admit` has none is closed.
+    pub async fn serve_admitted<A, H, F, B>(self, admit: A, stop: watch::Receiver<bool>)
+    where
+        A: Fn(SocketAddr) -> Option<H> + Clone + Send + 'static,
+        H: Fn(Request<Incoming>, SocketAddr) -> F + Send + Sync + 'static,
+        F: Future<Output = Response<B>> + Send + 'static,
+        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+    {
         let (tls, its_stop) = (self.tls.clone(), stop.clone());
         let serve = move |stream, from| {
-            let (handle, stop, tls) = (handle.clone(), its_stop.clone(), tls.clone());
+            let (handle, stop, tls) = (admit(from), its_stop.clone(), tls.clone());
             async move {
+                let Some(handle) = handle else { return };
                 let handle = move |request| handle(request, from);
                 match tls {
                     None => connection(stream, handle, stop).await,

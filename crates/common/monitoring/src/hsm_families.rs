@@ -6,6 +6,7 @@ use strongroom_pki::Certificate;
 use strongroom_wire::admin::{HsmState, LoadReply, StatusReply};
 use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::message::ClusterPhase;
+use strongroom_wire::usage::{Resource, ResourceUsage};
 
 use self::MetricSource::{Labelled, Load, Microseconds, Sample, Status};
 
@@ -197,6 +198,17 @@ pub const FAMILIES: &[MetricFamily] = &[
         "Quorum requests that lack approvals.",
         Status(|it| it.waiting_requests),
     ),
+    family(
+        "limit_used",
+        "The use of a resource that users share.",
+        Labelled("resource", |it| usage(it, |usage| usage.used)),
+    ),
+    family("limit_max", "Its limit.", Labelled("resource", |it| usage(it, |usage| usage.limit))),
+    family(
+        "limit_refusals_total",
+        "Requests refused or delayed for a holder's share of it.",
+        Labelled("resource", |it| usage(it, |usage| usage.refusals)),
+    ),
     family("memory_bytes", "Memory of the HSM's process in RAM.", Status(|it| it.memory_bytes)),
     family("cpu_seconds_total", "Processor time.", Load(|it| it.cpu_ms as f64 / 1e3)),
     family("requests_total", "Requests handled.", Load(|it| it.requests as f64)),
@@ -261,4 +273,12 @@ fn unreachable_members(leader: &StatusReply) -> u64 {
 fn lags<'a>(sample: &HsmMetricsInput<'a>) -> BTreeMap<&'a str, u64> {
     let members = sample.status.filter(|it| leads(it)).into_iter().flat_map(|it| &it.members);
     members.filter_map(|member| Some((member.hsm_id.as_str(), member.lag?))).collect()
+}
+
+fn usage<'a>(
+    sample: &HsmMetricsInput<'a>,
+    figure: fn(&ResourceUsage) -> u64,
+) -> BTreeMap<&'a str, u64> {
+    let all = sample.status.into_iter().flat_map(|status| &status.usage);
+    all.filter_map(|it| Some((Resource::try_from(it.resource).ok()?.name(), figure(it)))).collect()
 }

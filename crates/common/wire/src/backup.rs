@@ -253,6 +253,20 @@ pub struct KeySearch {
     /// The rescue also restores the settings of live keys.
     #[prost(bool, tag = "4")]
     pub restores_settings: bool,
+    /// Where the reply begins. With it, a reply that would be too long ends early; without it, that is refused.
+    #[prost(message, optional, tag = "5")]
+    pub from: Option<SearchPosition>,
+}
+
+/// A position in the result of a [`KeySearch`].
+#[derive(Clone, PartialEq, Message)]
+pub struct SearchPosition {
+    /// How many keys come before it.
+    #[prost(uint32, tag = "1")]
+    pub keys: u32,
+    /// Within the next key: the name of the last record before it. Empty at that key's beginning.
+    #[prost(string, tag = "2")]
+    pub record: String,
 }
 
 /// The keys of a backup that were looked for.
@@ -271,6 +285,9 @@ pub struct FoundKeys {
     /// missing keys may have been on one.
     #[prost(bool, tag = "4")]
     pub is_parcel_withheld: bool,
+    /// Where the next reply begins, if this one has ended early. Their parcels must be inserted in order.
+    #[prost(message, optional, tag = "5")]
+    pub next: Option<SearchPosition>,
 }
 
 /// A key of a backup.

@@ -183,6 +183,8 @@ pub enum ProblemKind {
     OneAdminSuffices = 73,
     /// The recovery kit has replaced an admin's signing key.
     SigningKeyReplaced = 74,
+    /// A resource that users share is near its limit, or a user is near its cap.
+    LimitNear = 75,
 }
 
 impl Problem {
@@ -320,6 +322,7 @@ impl ProblemKind {
             Self::KeyAmbiguous => "key-ambiguous",
             Self::OneAdminSuffices => "one-admin-suffices",
             Self::SigningKeyReplaced => "signing-key-replaced",
+            Self::LimitNear => "limit-near",
             Self::NameUnresolved => "name-unresolved",
             Self::EarlierAccess => "earlier-access",
             Self::MemberListOutdated => "member-list-outdated",

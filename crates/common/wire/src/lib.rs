@@ -17,7 +17,7 @@
 //! - [`health`], [`position`]: reported problems, and how far an HSM's disk has come.
 //! - [`refusal`]: the codes of refusals on ports 2224 and 2226.
 //! - [`recent_handles`]: the session objects that were destroyed last.
-//! - [`limits`]: the one table of limits.
+//! - [`limits`], [`usage`]: the one table of limits, and how users share them.
 //! - [`wipe`]: wiping a message's content.
 //! - [`vendor`]: AWS CloudHSM's own PKCS#11 constants.
 
@@ -46,6 +46,7 @@ pub mod spin;
 mod status;
 mod status_problems;
 pub mod supervision;
+pub mod usage;
 pub mod vendor;
 pub mod wipe;
 pub mod write_buffer;

@@ -209,6 +209,9 @@ pub struct StatusReply {
     /// If the cluster has rules about appliances and does not require them yet: what prevents that, each with its cure.
     #[prost(string, repeated, tag = "213")]
     pub appliance_obstacles: Vec<String>,
+    /// The use of the resources that users share. Versions up to 0.5.0 leave it empty.
+    #[prost(message, repeated, tag = "214")]
+    pub usage: Vec<crate::usage::ResourceUsage>,
 }
 
 impl StatusReply {

@@ -122,6 +122,11 @@ pub trait DiskReader: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// The store's reader of blobs, if there is a store.
+    fn blob_reader(&self) -> Option<&BlobReader> {
+        None
+    }
+
     /// Creates a spool for an incoming snapshot.
     ///
     /// # Errors
@@ -341,6 +346,10 @@ impl DiskReader for StoreReaders {
 
     fn audit(&self, from: u64, bytes_max: usize) -> Result<Vec<Record>, Error> {
         self.audit.read(from, bytes_max)
+    }
+
+    fn blob_reader(&self) -> Option<&BlobReader> {
+        Some(&self.blobs)
     }
 
     fn spool(&self) -> Result<SnapshotSpool, Error> {

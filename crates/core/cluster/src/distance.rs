@@ -185,6 +185,7 @@ async fn measure(shared: &NodeShared, node: u64, peer: &Peer) -> Option<Duration
         match shared.transport.call(NodeId(node), peer, probe, PROBE_TIMEOUT).await {
             Ok(reply) => {
                 shared.delays.reported(node, reply.delays);
+                shared.disk_rooms.reported(node, reply.disk_room);
                 quickest = Some(quickest.unwrap_or(Duration::MAX).min(sent.elapsed()));
             }
             Err(TransportError::TimedOut) => {}

@@ -53,6 +53,7 @@ impl PeerHandler {
             Ok(()) => {
                 let from = request.from;
                 self.shared.delays.reported(from, request.delays);
+                self.shared.disk_rooms.reported(from, request.disk_room);
                 let result = match request.operation {
                     Some(operation) => self.answer(device, from, operation).await,
                     None => Ok(refused("the request has no operation that this version supports")),
@@ -67,7 +68,14 @@ impl PeerHandler {
             Err(result) => *result,
         };
         let (clock_ms, delays) = ((self.shared.clock)(), self.shared.delays.report());
-        PeerReply { fence: self.shared.fence.get(), clock_ms, delays, result: Some(result) }
+        let disk_room = self.shared.disk_rooms.report();
+        PeerReply {
+            fence: self.shared.fence.get(),
+            clock_ms,
+            delays,
+            disk_room,
+            result: Some(result),
+        }
     }
 
     fn metrics(&self) -> Metrics {

@@ -29,6 +29,7 @@ mod convert;
 mod delays;
 mod departure;
 pub mod disk;
+mod disk_room;
 mod distance;
 mod elections;
 mod error;
@@ -66,6 +67,7 @@ mod trust_records;
 mod voter_selection;
 
 pub use departure::DEPARTURE_TIMEOUT;
+pub use disk_room::ClusterRoom;
 pub use error::Error;
 pub use node::{Node, NodeCounters};
 pub use options::{

@@ -72,6 +72,7 @@ pub(crate) struct NodeShared {
     pub(crate) catch_up: CatchUpTracker,
     pub(crate) distances: PeerDistances,
     pub(crate) delays: Arc<DelayTracker>,
+    pub(crate) disk_rooms: crate::disk_room::DiskRoomTracker,
     pub(crate) fence: Arc<RecoveryFence>,
     pub(crate) jitter: Jitter,
     pub(crate) transport: Arc<dyn Transport>,
@@ -159,7 +160,8 @@ impl NodeShared {
 
     pub(crate) fn request(&self, to: u64, operation: PeerOperation) -> PeerRequest {
         let (fence, delays) = (self.fence.get(), self.delays.report());
-        PeerRequest { fence, from: self.node, to, delays, operation: Some(operation) }
+        let disk_room = self.disk_rooms.report();
+        PeerRequest { fence, from: self.node, to, delays, disk_room, operation: Some(operation) }
     }
 
     /// The time to add to the time-out of a request of this size. It may wait for a write before its own.
@@ -200,6 +202,7 @@ impl NodeShared {
 
     fn take(&self, from: u64, reply: PeerReply) -> Result<PeerResult, TransportError> {
         self.delays.reported(from, reply.delays);
+        self.disk_rooms.reported(from, reply.disk_room);
         match reply.result {
             Some(PeerResult::Fenced(fenced)) => {
                 if self.storage.durable().last.is_none() {

@@ -16,6 +16,7 @@ pub(crate) fn name(change: &TrustChange) -> &'static str {
         TrustChange::AddBinding(_) => "add-binding",
         TrustChange::RemoveBinding(_) => "remove-binding",
         TrustChange::DisablePassword(_) => "disable-password",
+        TrustChange::SetCap(_) => "set-user-cap",
         TrustChange::EnrolGatewayKey(_) => "enrol-gateway-key",
     }
 }
@@ -49,6 +50,10 @@ pub(crate) fn complete(record: &mut ChangeRecord, state: &State, command: &Comma
             }
             TrustChange::RemoveBinding(id) => add_binding(record, state, state.binding(*id)?),
             TrustChange::DisablePassword(user) => add_user(record, state, *user),
+            TrustChange::SetCap(cap) => {
+                record.cap_percent = cap.percent;
+                add_user(record, state, cap.user)
+            }
         },
         _ => None,
     }

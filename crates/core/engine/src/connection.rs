@@ -337,6 +337,7 @@ impl Connection {
                 self.once(|this| this.change_trust(TrustChange::RemoveBinding(m.id)))
             }
             Operation::DisablePassword(m) => self.once(|this| this.disable_password(&m)),
+            Operation::SetUserCap(m) => self.once(|this| this.set_user_cap(&m)),
             Operation::EnrolGatewayKey(m) => self.once(|this| this.enrol_gateway_key(m)),
             Operation::ActivateCluster(m) => self.activate_cluster(&m).map(|()| None),
             Operation::InitToken(m) => self.init_token(&m).map(|()| None),

@@ -23,7 +23,6 @@ use crate::connection::{Channel, Connection};
 use crate::error::Error;
 use crate::keys::leases::UseLeases;
 use crate::keys::scheduled_rotation::RotationFailures;
-use crate::low_priority::SlowWorkQueue;
 use crate::masking::cache::ContentCache;
 use crate::masking::content::ObjectContent;
 use crate::masking::mask::ObjectMasker;
@@ -32,6 +31,7 @@ use crate::masking::secrets::EpochSecrets;
 use crate::options::{Clock, Options};
 use crate::sessions::clients::ClientTable;
 use crate::sessions::masked_objects::SessionObjectSealer;
+use crate::shares::low_priority::SlowWorkQueue;
 use crate::workload::fetches::IssuerKeyFetches;
 
 /// How often absent clients and logins are looked for, in milliseconds.
@@ -58,6 +58,7 @@ pub struct Engine {
     pub(crate) passwords: PasswordHasher,
     pub(crate) verified_passwords: PasswordCache,
     pub(crate) slow_work: SlowWorkQueue,
+    pub(crate) shares: crate::shares::ShareLedger,
     pub(crate) contents: ContentCache,
     pub(crate) leases: UseLeases,
     pub(crate) clients: ClientTable,
@@ -119,6 +120,7 @@ impl Engine {
             passwords,
             verified_passwords: PasswordCache::default(),
             slow_work: SlowWorkQueue::new(low_priority),
+            shares: Default::default(),
             contents: ContentCache::default(),
             leases: UseLeases::default(),
             clients: ClientTable::new(first_handle),
@@ -260,6 +262,7 @@ impl Engine {
             tracing::warn!("cannot report when keys were last used; will retry: {error}");
         }
         self.sweep();
+        self.clients.drop_leftovers_if_crowded();
         self.verified_passwords.sweep(&self.replicator.state().read(), (self.clock)());
         if connected && let Err(error) = self.remask_step(SCANNED_MAX) {
             tracing::warn!(
@@ -325,6 +328,7 @@ impl Engine {
 
     /// Proposes an entry. Returns its index and outcome.
     pub(crate) fn propose(&self, entry: Entry) -> Result<(LogIndex, Outcome), Error> {
+        self.check_shares(&entry)?;
         let committed = match self.replicator.propose(entry) {
             Err(ReplicationError::CutOff) => return Err(self.no_change()),
             committed => committed?,

@@ -3,6 +3,7 @@
 use cryptoki_sys::*;
 use strongroom_vault::{Refusal, ReplicationError};
 use strongroom_wire::message::Retry;
+use strongroom_wire::usage::Resource;
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -33,6 +34,9 @@ pub(crate) enum Error {
         /// How many approvals it lacks.
         missing: u32,
     },
+    /// The user holds too much of a resource that is near its limit, or is at its cap. Nothing was done.
+    #[error("{1}")]
+    OverShare(Resource, String),
     /// The cluster's fault: this HSM is behind what the client has seen already.
     #[error("this HSM has not caught up with your last change: try again, or use another HSM")]
     Behind,
@@ -107,6 +111,12 @@ impl Error {
             | Self::Counters
             | Self::Damaged(_)
             | Self::SelfTest => CKR_DEVICE_ERROR,
+            // The codes of the hard limits.
+            Self::OverShare(
+                Resource::Logins | Resource::QuorumTokens | Resource::ChangingPrograms,
+                _,
+            ) => CKR_FUNCTION_FAILED,
+            Self::OverShare(..) => CKR_DEVICE_MEMORY,
             Self::Busy | Self::NotShort => CKR_FUNCTION_FAILED,
             Self::Pending { .. } => CKR_ACTION_PROHIBITED,
             Self::Bug(_) => CKR_GENERAL_ERROR,
@@ -134,6 +144,7 @@ impl Error {
             Self::Replication(_) => Retry::Again,
             Self::Crypto(strongroom_crypto::Error::SelfTest(_)) => Retry::Elsewhere,
             Self::Caller { .. }
+            | Self::OverShare(..)
             | Self::Pending { .. }
             | Self::Refused(_)
             | Self::Crypto(_)

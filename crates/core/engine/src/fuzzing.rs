@@ -142,7 +142,7 @@ pub fn verifier_cost(verifier: &[u8]) -> Option<u64> {
 pub fn check_password(password: &[u8], given: &[u8], fips_mode: bool) -> Option<bool> {
     let cost = crate::PasswordCost { memory_kib: 8, passes: 1, iterations: 1 };
     let hasher = PasswordHasher::new(cost, fips_mode, Default::default());
-    let permit = hasher.permit().ok()?;
+    let permit = hasher.permit(strongroom_vault::UserId(0)).ok()?;
     permit.matches(given, &permit.verifier(password).ok()?).ok()
 }
 

@@ -22,7 +22,7 @@
 //! | `masking` | The contents of objects, sealed for storage and cached in the clear. |
 //! | `cluster` | This HSM among the others: topology, policies, and contact with the majority. |
 //! | `audit` | The audit log: recording uses of keys, and reading and pruning it. |
-//! | `low_priority` | Keeps slow work, such as RSA key generation, from delaying signatures. |
+//! | `shares` | Keeps one user from taking what the others need: room, and turns at slow work. |
 //! | `supervisor` | The few requests that a server makes of its own HSM without a login. |
 
 #![forbid(unsafe_code)]
@@ -36,13 +36,13 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod keys;
-mod low_priority;
 mod masking;
 mod mechanisms;
 mod options;
 mod request;
 mod requests;
 mod sessions;
+mod shares;
 mod supervisor;
 mod workload;
 
@@ -57,10 +57,12 @@ pub use cluster::security_domain::DomainShare;
 pub use connection::{Channel, Connection};
 pub use engine::{Engine, HsmIdentity};
 pub use keys::records::record_message;
-pub use low_priority::LowPriority;
 pub use masking::backup_check::MaskedObjectChecker;
 pub use masking::secrets::{EngineSecrets, EpochSecrets};
 pub use options::{Clock, Options, PasswordCost};
+pub use shares::disk::DiskSample;
+pub use shares::low_priority::{LowPriority, Priority};
+pub use shares::{ConnectionHolder, holders};
 
 /// Locks `mutex`, even if a thread panicked while it held it.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

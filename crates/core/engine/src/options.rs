@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::cluster::host::{EngineEnvironment, LocalCounters, StandaloneEnvironment};
-use crate::low_priority::LowPriority;
+use crate::shares::low_priority::LowPriority;
 
 /// Milliseconds since 1970.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;

@@ -23,7 +23,7 @@ impl Engine {
     pub fn verifier_for_supervisor(&self, password: &[u8]) -> Result<PasswordVerifier, Refusal> {
         let hash = || -> Result<_, Error> {
             password::check_rules(Personality::CloudHsm, password)?;
-            self.passwords.permit()?.verifier(password)
+            self.passwords.permit(strongroom_vault::UserId(0))?.verifier(password)
         };
         hash().map_err(|error| Refusal::new(error.ckr(), error.to_string()))
     }

@@ -1,5 +1,7 @@
 //! Reading masked objects, from any thread, beside the writer.
 
+use std::collections::HashMap;
+
 use rusqlite::OptionalExtension;
 use strongroom_vault::ObjectId;
 
@@ -28,6 +30,47 @@ impl BlobReader {
             let place = RowAddress { table: Table::Blobs, key: &id.0, version };
             // Masked, so no secret any more.
             Ok(Some(opener.open(&place, &sealed)?.into_plain()))
+        })
+    }
+
+    /// The bytes of the whole database's pages: those in use, and those that it will use again.
+    ///
+    /// # Errors
+    /// As [`BlobReader::read`].
+    pub fn page_bytes(&self) -> Result<(u64, u64), Error> {
+        self.readers.with(|connection, _| {
+            let read = |name| {
+                connection.pragma_query_value(None, name, |row| row.get(0)).map(database::unsigned)
+            };
+            let (size, pages, free) =
+                (read("page_size")?, read("page_count")?, read("freelist_count")?);
+            Ok((pages.saturating_sub(free) * size, free * size))
+        })
+    }
+
+    /// The bytes of the Raft log's entries.
+    ///
+    /// # Errors
+    /// As [`BlobReader::read`].
+    pub fn log_bytes(&self) -> Result<u64, Error> {
+        let query = "SELECT coalesce(sum(length(sealed)), 0) FROM log";
+        self.readers.with(|connection, _| {
+            Ok(database::unsigned(connection.query_row(query, [], |row| row.get(0))?))
+        })
+    }
+
+    /// The blobs of more than `bytes` bytes, each with its length. It reads a page for every few objects.
+    ///
+    /// # Errors
+    /// As [`BlobReader::read`].
+    pub fn larger_than(&self, bytes: u32) -> Result<HashMap<ObjectId, u64>, Error> {
+        self.readers.with(|connection, _| {
+            let mut query = connection
+                .prepare("SELECT id, length(sealed) FROM blobs WHERE length(sealed) > ?1")?;
+            let rows = query.query_map([bytes], |row| {
+                Ok((ObjectId(row.get(0)?), database::unsigned(row.get(1)?)))
+            })?;
+            Ok(rows.collect::<Result<_, _>>()?)
         })
     }
 

@@ -72,8 +72,9 @@ impl DiskReserve {
         OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)
     }
 
-    /// Unlimited if the file system does not say.
-    fn free_bytes(&self) -> u64 {
+    /// The free space of the folder's disk. It is unlimited if the file system does not say.
+    #[must_use]
+    pub fn free_bytes(&self) -> u64 {
         let Some(disk) = statvfs(&self.folder).ok().filter(|disk| disk.f_blocks > 0) else {
             return u64::MAX;
         };

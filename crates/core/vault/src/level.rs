@@ -95,6 +95,8 @@ pub(crate) const AUDIT_HEAD_NAMES_ISSUER: u32 = 4;
 pub const LINKS_KEY_PARTS: u32 = 5;
 /// The first level with [`State::has_dual_control`], and with the ways back for a locked admin, a lost key and a key's settings.
 pub const HAS_DUAL_CONTROL: u32 = 5;
+/// An admin can cap a user, a full record can change its state, and a record's children can be rescued in parts.
+pub const SHARES_LIMITS: u32 = 5;
 
 impl State {
     /// The log's level. It never falls.

@@ -44,10 +44,10 @@ mod last_change;
 pub mod last_use;
 pub mod level;
 pub mod lifecycle;
-pub mod limits;
 mod member;
 mod object;
 mod object_set;
+mod partial_rescue;
 pub mod quorum;
 mod quota;
 mod refusal;
@@ -64,6 +64,7 @@ pub mod subject_pattern;
 #[cfg(test)]
 mod testing;
 pub mod trust;
+pub mod usage;
 mod user;
 pub mod user_records;
 pub mod wait;
@@ -87,5 +88,6 @@ pub use restore::{CopyChanges, GatewayUserReset, RestoreDifference, SuccessorCha
 pub use salvage::{SalvageError, SalvageLoss};
 pub use security_domain::{SecurityDomain, ShareHolder};
 pub use state::{Personality, Phase, QuorumTally, State};
+pub use strongroom_wire::limits;
 pub use user::{Login, LoginCharge, PasswordVerifier, PreviousPassword, Role, Signer, User};
 pub use wait::WaitCondition;

@@ -24,7 +24,25 @@ fn is_key(class: u64) -> bool {
     class == CKO_SECRET_KEY || is_asymmetric(class)
 }
 
+/// A limit on the objects of some classes.
+#[derive(Clone, Copy)]
+pub(crate) struct ObjectLimit {
+    pub(crate) max: usize,
+    pub(crate) counts: fn(u64) -> bool,
+}
+
 impl State {
+    /// The limits that [`Self::has_room_for`] enforces.
+    pub(crate) fn object_limits(&self) -> impl Iterator<Item = ObjectLimit> {
+        let quota = self.quota();
+        let limits = [
+            ObjectLimit { max: OBJECTS_MAX, counts: |_| true },
+            ObjectLimit { max: quota.keys as usize, counts: is_key },
+            ObjectLimit { max: quota.asymmetric_keys as usize, counts: is_asymmetric },
+        ];
+        limits.into_iter().filter(|limit| limit.max != 0)
+    }
+
     /// The quota of the cluster's HSM type.
     #[must_use]
     pub fn quota(&self) -> Quota {

@@ -238,7 +238,9 @@ impl<'a> RescuePlanner<'a> {
         let mut notes = Vec::new();
         let present_owner = self.present_owner(&original);
         let status = match (self.presence(&original), present_owner.or_else(|| self.user(owner))) {
-            (Some(status), _) => status,
+            (Some(status), user) => {
+                user.and_then(|user| self.unfinished(&original, user, &mut notes)).unwrap_or(status)
+            }
             (None, Some(user)) if Some(user) != self.user(owner) => {
                 let receiver = self.present.owner_name(user).unwrap_or_default();
                 notes.push(format!("it goes to {receiver}, who owns the key now"));
@@ -262,6 +264,21 @@ impl<'a> RescuePlanner<'a> {
             _ => Vec::new(),
         };
         RescueItem { original, owner: name, was_deleted, status, notes, settings }
+    }
+
+    /// The children that an interrupted rescue of this set's record has left out.
+    fn unfinished(
+        &mut self,
+        set: &ObjectSet,
+        owner: UserId,
+        notes: &mut Vec<String>,
+    ) -> Option<RescueStatus> {
+        let marker = self.present.rescue_marker(owner, &set.records.first()?.name)?;
+        let mut rest = set.clone();
+        rest.keep_children_after(&String::from_utf8_lossy(&marker.content.value));
+        let rest = Some(self.translate(rest, owner, notes)).filter(|it| !it.records.is_empty())?;
+        notes.push("an earlier rescue has brought back only some of its records".to_owned());
+        Some(RescueStatus::Missing(rest))
     }
 
     /// The user who owns the other versions of a set's key now, if the cluster has any.
@@ -349,6 +366,7 @@ impl<'a> RescuePlanner<'a> {
         for key in &mut set.objects {
             self.translate_object(key, owner, notes);
         }
+        set.records.retain(|record| !record.is_rescue_marker());
         set.records.retain(|record| {
             let is_taken = self.present.user_records.named(owner, &record.name).is_some();
             notes.extend(

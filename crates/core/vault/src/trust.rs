@@ -176,6 +176,20 @@ pub enum TrustChange {
     /// Replaces a member's key. The actor is the gateways' user, and the proposer has checked the owner's signature.
     #[prost(message, tag = "7")]
     EnrolGatewayKey(LoginBinding),
+    /// Sets [`crate::User::cap_percent`] (from level 5 on).
+    #[prost(message, tag = "8")]
+    SetCap(UserCap),
+}
+
+/// A crypto user's part of the shared resources.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct UserCap {
+    /// The [`UserId`].
+    #[prost(uint32, tag = "1")]
+    pub user: u32,
+    /// 1 to 100; 100 removes the cap.
+    #[prost(uint32, tag = "2")]
+    pub percent: u32,
 }
 
 /// What an HSM has verified, when a login has no password.

@@ -70,6 +70,8 @@ pub struct User {
     pub kit_unlock_ms: u64,
     /// When the kit replaced this admin's present signing key; 0 if it has not.
     pub kit_key_ms: u64,
+    /// The part of each shared resource to which an admin has capped this user. HSMs enforce it before they propose.
+    pub cap_percent: Option<u32>,
 }
 
 impl User {
@@ -89,6 +91,7 @@ impl User {
             previous: None,
             kit_unlock_ms: 0,
             kit_key_ms: 0,
+            cap_percent: None,
         }
     }
 

@@ -65,7 +65,8 @@ impl HealthCheck {
         let is_key_refused = cluster.is_key_refused.swap(false, Ordering::Relaxed);
         let outage = error.map(|_| outage(P::NAME, refusal, is_key_refused));
         monitor.outage.write().unwrap_or_else(PoisonError::into_inner).clone_from(&outage);
-        let problems = self.from_start.iter().cloned().chain(other).chain(outage).collect();
+        let others = other.into_iter().chain(monitor.connections.problem(P::NAME));
+        let problems = self.from_start.iter().cloned().chain(others).chain(outage).collect();
         let health =
             GatewayHealth { problems, is_password_refused: refusal == Some(CKR_PIN_INCORRECT) };
         if self.reported.as_ref() != Some(&health) {
@@ -97,7 +98,11 @@ fn outage(protocol: &str, refusal: Option<u64>, is_key_refused: bool) -> Problem
 }
 
 fn log_changes(before: &[Problem], now: &[Problem]) {
-    for problem in now.iter().filter(|problem| !before.contains(problem)) {
+    // The figures of a limit change with every check.
+    let is_limit = |problem: &Problem| problem.kind() == ProblemKind::LimitNear;
+    let is_known =
+        |it: &&Problem| before.contains(it) || (is_limit(it) && before.iter().any(is_limit));
+    for problem in now.iter().filter(|problem| !is_known(problem)) {
         tracing::warn!("{}", problem.message);
     }
     if before.iter().any(Problem::is_outage) && !now.iter().any(Problem::is_outage) {

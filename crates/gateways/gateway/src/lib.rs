@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod cluster;
+mod connections;
 mod events;
 mod health;
 mod metrics;
@@ -19,6 +20,7 @@ pub use cluster::{
     Attempt, Cluster, ClusterError, Hsm, Plaintext, Protocol, Record, RecordFilter, RecordSource,
     RecordValue, TemplateBuilder, held,
 };
+pub use connections::{CallerConnections, CallerSlot};
 pub use events::EventFiles;
 pub use health::{CHECK_INTERVAL, GatewayHealth, HealthCheck, HealthListener};
 pub use monitor::{Monitor, response, text_response};

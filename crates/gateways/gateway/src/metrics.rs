@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use strongroom_monitoring::{MetricType, PrometheusText};
+use strongroom_wire::usage::ResourceUsage;
 
 /// The external key store must answer within 0.25 s.
 const BOUNDS_SECONDS: [f64; 6] = [0.0005, 0.001, 0.005, 0.025, 0.25, 1.0];
@@ -41,7 +42,7 @@ impl Metrics {
     }
 
     /// The body of a scrape.
-    pub(crate) fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self, connections: ResourceUsage) -> String {
         let (mut text, protocol) = (PrometheusText::default(), self.protocol.as_str());
         text.family(
             &format!("strongroom_{protocol}_request_seconds"),
@@ -61,6 +62,19 @@ impl Metrics {
             "Whether the gateway can use an HSM.",
         )
         .sample(&[("gateway", protocol)], u8::from(!self.has_outage));
+        for (name, kind, help, value) in [
+            ("connections", MetricType::Gauge, "Open connections of callers.", connections.used),
+            ("connections_max", MetricType::Gauge, "Their limit.", connections.limit),
+            (
+                "connections_refused_total",
+                MetricType::Counter,
+                "Connections closed for a holder's share.",
+                connections.refusals,
+            ),
+        ] {
+            text.family(&format!("strongroom_gateway_{name}"), kind, help)
+                .sample(&[("gateway", protocol)], value);
+        }
         text.finish()
     }
 }

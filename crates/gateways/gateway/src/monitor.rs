@@ -1,6 +1,6 @@
 //! What a gateway tells its operator: events, metrics, and whether it can use the HSMs.
 
-use std::sync::{Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use http_body_util::Full;
@@ -10,10 +10,12 @@ use hyper::{Response, StatusCode};
 use strongroom_wire::health::Problem;
 
 use crate::metrics::Metrics;
-use crate::{EventFiles, Protocol, lock, now_ms};
+use crate::{CallerConnections, EventFiles, Protocol, lock, now_ms};
 
 /// One gateway's events, metrics and outage.
 pub struct Monitor {
+    /// Its open connections.
+    pub connections: Arc<CallerConnections>,
     events: Option<EventFiles>,
     metrics: Mutex<Metrics>,
     /// Why it could use no key at the last check.
@@ -23,7 +25,12 @@ pub struct Monitor {
 impl Monitor {
     /// Without `events`, it only counts.
     pub fn new<P: Protocol>(events: Option<EventFiles>) -> Self {
-        Self { events, metrics: Mutex::new(Metrics::new(P::NAME)), outage: RwLock::default() }
+        Self {
+            connections: Arc::default(),
+            events,
+            metrics: Mutex::new(Metrics::new(P::NAME)),
+            outage: RwLock::default(),
+        }
     }
 
     /// Counts a request by its front, operation and result, and writes its event if it has one.
@@ -57,7 +64,7 @@ impl Monitor {
             (Some("/metrics"), outage) => {
                 let mut metrics = lock(&self.metrics);
                 metrics.has_outage = outage.is_some();
-                text_response(200, metrics.to_text())
+                text_response(200, metrics.to_text(self.connections.usage()))
             }
             _ => text_response(404, "not found: this port serves only /metrics and /ping\n"),
         }

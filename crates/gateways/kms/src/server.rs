@@ -14,8 +14,9 @@ use strongroom_aws::document::Document;
 use strongroom_aws::http::{self, BlockingPool, HttpServer};
 use strongroom_aws::sigv4;
 use strongroom_aws::throttle::RateLimit;
-use strongroom_gateway::{EventFiles, HealthCheck, Monitor, response, text_response};
+use strongroom_gateway::{CallerSlot, EventFiles, HealthCheck, Monitor, response, text_response};
 use strongroom_wire::health::Problem;
+use strongroom_wire::limits::GATEWAY_CONNECTIONS_MAX;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -34,7 +35,6 @@ use crate::{emulator, kubernetes, last_usage};
 
 /// A policy of 32 KiB, escaped for JSON, with tags and a description.
 const BODY_BYTES_MAX: usize = 256 * 1024;
-const CONNECTIONS_MAX: u32 = 4096;
 /// Connections that have a thread for themselves. Each thread needs a connection to an HSM.
 const OWN_THREADS_MAX: usize = 96;
 /// Threads that are always left for the requests of all other connections.
@@ -132,15 +132,23 @@ impl BoundGateway {
             let server = HttpServer {
                 listener: listener.try_into()?,
                 tls: tls.map(Into::into),
-                connections_max: CONNECTIONS_MAX,
+                connections_max: GATEWAY_CONNECTIONS_MAX,
                 threads: front.map(|_| Arc::clone(&threads)),
             };
             let (gateway, threads) = (Arc::clone(&self.gateway), Arc::clone(&threads));
-            let handle = move |request, from| {
+            let admit = move |from: SocketAddr| {
                 let (gateway, threads) = (Arc::clone(&gateway), Arc::clone(&threads));
-                gateway.handle(threads, front, request, from, is_plain_http)
+                // The metrics must be readable when the other ports are full.
+                let slot = match front {
+                    Some(_) => Some(Arc::new(gateway.monitor.connections.open(from.ip())?)),
+                    None => None,
+                };
+                Some(move |request, from| {
+                    let (gateway, threads) = (Arc::clone(&gateway), Arc::clone(&threads));
+                    gateway.handle(threads, front, request, (from, slot.clone()), is_plain_http)
+                })
             };
-            servers.spawn(server.serve(handle, stop.clone()));
+            servers.spawn(server.serve_admitted(admit, stop.clone()));
         }
         if let Some((listener, key)) = self.kubernetes {
             listener.set_nonblocking(true)?;
@@ -203,7 +211,7 @@ impl Gateway {
         threads: Arc<BlockingPool>,
         front: Option<&'static HttpProtocol>,
         request: Request<Incoming>,
-        from: SocketAddr,
+        (from, slot): (SocketAddr, Option<Arc<CallerSlot>>),
         is_plain_http: bool,
     ) -> Response<Full<Bytes>> {
         let (head, body) = request.into_parts();
@@ -245,7 +253,11 @@ impl Gateway {
             event.agent =
                 request.text("user-agent").unwrap_or_default().chars().take(256).collect();
             let result = (front.answer)(&self, &request, &mut event);
-            self.respond(front, &event, result)
+            let mut response = self.respond(front, &event, result);
+            if slot.zip(event.principal.get()).is_some_and(|(slot, caller)| !slot.assign(caller)) {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            response
         });
         answered
             .await

@@ -9,7 +9,7 @@ use strongroom_provisioner::admin::{AdminClient, RESTORE_TIMEOUT};
 use strongroom_wire::admin::{AdminOperation, AdminReply, AdminRequest};
 use strongroom_wire::frame;
 use strongroom_wire::health::{Problem, ProblemKind};
-use strongroom_wire::limits::FRAME_BYTES_MAX;
+use strongroom_wire::limits::{FRAME_BYTES_MAX, RETURN_FRAME_BYTES_MAX};
 use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::supervision::GatewayStatus;
 
@@ -72,7 +72,7 @@ pub(crate) fn run(
                 .collect();
             status.problems.extend(problems(server, claimed));
         }
-        frame::write(caller, &reply, FRAME_BYTES_MAX).map_err(io::Error::other)?;
+        frame::write(caller, &reply, RETURN_FRAME_BYTES_MAX).map_err(io::Error::other)?;
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use strongroom_kmip::ObjectSummary;
 use strongroom_owner::{OwnerPrompts, OwnerSecret, OwnerSession, backups, key_search};
 use strongroom_pki::calendar::extended_time;
 use strongroom_provisioner::{Error, Result, bail, usage};
-use strongroom_wire::backup::{FoundKey, KeyPresence, KeySearch};
+use strongroom_wire::backup::{FoundKey, FoundKeys, KeyPresence, KeySearch, SearchPosition};
 use strongroom_wire::message::{Role, UserRecord};
 use strongroom_wire::refusal::RefusalKind;
 
@@ -77,12 +77,7 @@ pub(crate) struct RescueOptions {
 impl SearchOptions {
     fn message(&self, is_rescue: bool) -> KeySearch {
         let labels = self.label.iter().map(|label| label.clone().into_bytes()).collect();
-        KeySearch {
-            labels,
-            handles: self.key_reference.clone(),
-            is_rescue,
-            restores_settings: false,
-        }
+        KeySearch { labels, handles: self.key_reference.clone(), is_rescue, ..KeySearch::default() }
     }
 }
 
@@ -108,7 +103,7 @@ pub(super) fn find(FindOptions { keys, region }: &FindOptions) -> Result {
         let name = &backup.backup.name;
         let mut search = || {
             backups::fetch_listed(dir, backup, &file)?;
-            match key_search::search(dir, None, &file, keys.message(false)) {
+            match key_search::search(dir, None, &file, &keys.message(false)) {
                 // The cluster has replaced its masking key since, or the file is damaged.
                 Err(error) if error.refusal_kind() == RefusalKind::InvalidBackup => {
                     let opened = owner.get_or_insert_with(|| {
@@ -118,7 +113,7 @@ pub(super) fn find(FindOptions { keys, region }: &FindOptions) -> Result {
                         dir,
                         Some(opened.as_ref().and_then(Target::kit).ok_or(error)?),
                         &file,
-                        keys.message(false),
+                        &keys.message(false),
                     )
                 }
                 result => result,
@@ -175,9 +170,8 @@ fn rescue_from(
     options: &RescueOptions,
 ) -> Result {
     let wanted =
-        || KeySearch { restores_settings: options.restore_settings, ..options.keys.message(true) };
-    let search = || key_search::search(&session.dir, Some(&session.kit), file, wanted());
-    let found = search()?;
+        KeySearch { restores_settings: options.restore_settings, ..options.keys.message(true) };
+    let found = key_search::search(&session.dir, Some(&session.kit), file, &wanted)?;
     if options.restore_settings && found.keys.iter().any(|key| key.has_other_settings.is_none()) {
         bail!(
             "--restore-settings needs version 0.6.0 on all servers: run `strongroom upgrade` first"
@@ -229,7 +223,10 @@ fn rescue_from(
              its keys have been on one. `status`, the report and key attestations will say so.",
         );
     }
-    if (found.is_parcel_withheld || !found.parcel.is_empty()) && !options.dry_run {
+    let restores = |key: &&FoundKey| options.restore_settings && key.has_other_settings();
+    let has_work =
+        with(KeyPresence::Missing).chain(found.keys.iter().filter(restores)).next().is_some();
+    if has_work && !options.dry_run {
         let mut admin = log_in(session, options)?;
         let required = admin.approvals_required();
         if required > 1 && options.approval.is_none() && options.request.is_none() {
@@ -243,26 +240,22 @@ fn rescue_from(
             }
             None => "Restore these keys' settings?",
         })?;
-        let parcel = if found.is_parcel_withheld {
+        let read_part =
+            |from| key_search::search_part(&session.dir, Some(&session.kit), file, &wanted, from);
+        let first = if found.is_parcel_withheld {
             key_search::record_ordinary_server(session)?;
-            search()?.parcel
+            read_part(SearchPosition::default())?
         } else {
-            found.parcel
+            FoundKeys { parcel: found.parcel, next: found.next, ..FoundKeys::default() }
         };
-        match options.request.clone() {
-            Some(reason) => admin.insert_on_request(parcel, reason),
-            None => admin.insert(parcel, options.approval.as_deref().filter(|_| required > 1)),
-        }
-        .map_err(Error::Usage)?;
+        insert_parts(&mut admin, options, first, read_part)?;
         json_output::set(json!({ "rescued": true }));
         for key in with(KeyPresence::Missing) {
             let moved = (key.present_handle != key.handle)
                 .then(|| format!(", under the new handle {:#018x}", key.present_handle));
             print(format_args!("rescued {}{}", describe(key), moved.unwrap_or_default()));
         }
-        for key in
-            found.keys.iter().filter(|key| options.restore_settings && key.has_other_settings())
-        {
+        for key in found.keys.iter().filter(restores) {
             print(format_args!("restored the settings of {}", describe(key)));
         }
     } else {
@@ -274,6 +267,38 @@ fn rescue_from(
         );
     }
     Ok(())
+}
+
+/// Each part is planned when its turn has come, and needs its own approval.
+fn insert_parts(
+    admin: &mut AdminLogin,
+    options: &RescueOptions,
+    mut part: FoundKeys,
+    read_part: impl Fn(SearchPosition) -> Result<FoundKeys>,
+) -> Result {
+    let approval = options.approval.as_deref().filter(|_| admin.approvals_required() > 1);
+    let mut inserted = 0;
+    let unfinished = |inserted, error: String| match inserted {
+        0 => Error::Usage(error),
+        _ => usage!(
+            "{error}. The first {inserted} parts are rescued: repeat this command for the rest"
+        ),
+    };
+    loop {
+        if !part.parcel.is_empty() {
+            if inserted > 0 || part.next.is_some() {
+                print(format_args!("rescuing part {}", inserted + 1));
+            }
+            match options.request.clone() {
+                Some(reason) => admin.insert_on_request(part.parcel, reason),
+                None => admin.insert(part.parcel, approval),
+            }
+            .map_err(|error| unfinished(inserted, error))?;
+            inserted += 1;
+        }
+        let Some(next) = part.next else { return Ok(()) };
+        part = read_part(next).map_err(|error| unfinished(inserted, error.to_string()))?;
+    }
 }
 
 fn log_in(session: &OwnerSession, options: &RescueOptions) -> Result<AdminLogin> {

@@ -190,7 +190,7 @@ fn list(
             false => session.read(handle, vec![CKA_LABEL]).map(|key| key.brief()),
         };
         match unless_deleted(shown)? {
-            Some(key) => matched.push((handle, key)),
+            Some(key) => matched.push((handle, crate::output::packed(&key))),
             None => total -= 1,
         }
     }
@@ -208,7 +208,9 @@ fn list(
 /// The keys of a list from `start` on.
 pub(super) fn page(matched: Vec<Value>, (start, max_items): (usize, usize), total: usize) -> Value {
     let count = matched.len();
-    let mut data = json!({ "matched_keys": Value::Array(matched), "total_key_count": total, "returned_key_count": count });
+    let mut data =
+        json!({ "matched_keys": [], "total_key_count": total, "returned_key_count": count });
+    data["matched_keys"] = Value::Array(matched);
     let next = start.saturating_add(count);
     if max_items > 0 && next < total {
         data["next_token"] = json!(next.to_string());

@@ -27,7 +27,7 @@ pub(super) fn of_keys(session: &Session, handles: &[u64]) -> Option<Value> {
             "exported": last.is_exported,
             "uses-known-since": covered_since_ms.map(|since_ms| times::shown(since_ms + 999)),
         });
-        (KeyAttributes::reference_of(*handle), last_use)
+        (KeyAttributes::reference_of(*handle), crate::output::packed(&last_use))
     });
     Some(members.collect())
 }

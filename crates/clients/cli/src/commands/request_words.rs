@@ -226,6 +226,10 @@ fn user_change(operation: &Operation) -> Option<String> {
         Operation::DisablePassword(it) => {
             format!("deletes the password of {}", user(&it.user, it.role()))
         }
+        Operation::SetUserCap(it) => match (user(&it.user, Role::CryptoUser), it.percent) {
+            (user, 100) => format!("removes the cap of {user}"),
+            (user, percent) => format!("caps {user} at {percent} % of each shared resource"),
+        },
         Operation::AddBinding(it) => {
             let who = match it.subject.strip_suffix('*') {
                 _ if !it.public_key.is_empty() => {

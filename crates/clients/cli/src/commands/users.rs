@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 use strongroom_client::Call as _;
 use strongroom_vault::level::HAS_DUAL_CONTROL;
 use strongroom_wire::message::{
-    ChangePassword, CreateUser, DeleteUser, DisablePassword, Role, RotatePassword,
+    ChangePassword, CreateUser, DeleteUser, DisablePassword, Role, RotatePassword, SetUserCap,
     TransferAndDeleteUser,
 };
 
@@ -97,6 +97,12 @@ pub(super) fn run(
             })?;
             Ok(json!({ "username": user.username, "role": role_name(role) }))
         }
+        UserCommand::SetCap { username, percent, .. } => {
+            session.set_user_cap(SetUserCap { user: username.clone(), percent: *percent })?;
+            Ok(
+                json!({ "username": username, "cap-percent": Some(percent).filter(|it| **it < 100) }),
+            )
+        }
         UserCommand::Replicate { .. } => {
             Err(usage!("replicate requires --source-cluster-id and --destination-cluster-id"))
         }
@@ -148,6 +154,9 @@ fn all(session: &mut Session, quorum: bool) -> Result<Vec<Value>> {
         }
         if user.password_disabled {
             shown.insert("password".into(), json!("disabled"));
+        }
+        if let Some(percent) = user.cap_percent {
+            shown.insert("cap-percent".into(), json!(percent));
         }
         if user.previous_password_until_ms != 0 {
             let until = times::shown(user.previous_password_until_ms);

@@ -267,6 +267,17 @@ pub(crate) enum UserCommand {
         #[command(flatten)]
         approval: ApprovalArg,
     },
+    /// Cap a crypto user's part of each shared resource. What it holds already stays.
+    SetCap {
+        /// The crypto user.
+        #[arg(long)]
+        username: String,
+        /// Its part of each limit. 100 removes the cap.
+        #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
+        percent: u32,
+        #[command(flatten)]
+        approval: ApprovalArg,
+    },
     /// Delete a user.
     Delete {
         #[command(flatten)]
@@ -300,6 +311,7 @@ impl UserCommand {
             | Self::ChangePassword { approval, .. }
             | Self::Undelete(UndeleteUserArgs { approval, .. })
             | Self::DisablePassword { approval, .. }
+            | Self::SetCap { approval, .. }
             | Self::Issuer(
                 IssuerCommand::Set(IssuerArgs { approval, .. })
                 | IssuerCommand::Remove { approval, .. },

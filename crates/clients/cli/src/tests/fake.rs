@@ -291,6 +291,7 @@ impl State {
                     quorum: user == "approver",
                     previous_password_until_ms: 0,
                     password_disabled: false,
+                    cap_percent: None,
                 };
                 let users = self.users.iter().enumerate().map(reply).collect();
                 Some(Outcome::Users(UsersReply { users }))
@@ -460,7 +461,11 @@ pub(super) fn run_typing(
     let args = crate::tokenizer::split(line)?;
     let parsed = InteractiveLine::try_parse_from(args.iter().map(|word| &**word));
     match parsed.map_err(|error| crate::interactive::usage_error(&error))?.command {
-        LineCommand::Command(command) => session.run(&command, &mut Typed(passwords.to_vec())),
+        LineCommand::Command(command) => {
+            let printed =
+                output::render(&Ok(session.run(&command, &mut Typed(passwords.to_vec()))?));
+            Ok(serde_json::from_str::<Value>(&printed).unwrap()["data"].take())
+        }
         LineCommand::Quit => Err(Error::usage("quit")),
     }
 }

@@ -522,6 +522,7 @@ impl ClientState {
 
     /// Housekeeping after a thread has chosen its HSM: probes a dead HSM, and keeps a ping connection to its own.
     pub(crate) fn maintain(&self, key: HsmKey) {
+        self.pool.drop_closed_spares();
         let now = self.now();
         let (probe, alone) = {
             let mut balancer = self.balancer();

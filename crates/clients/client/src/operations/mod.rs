@@ -151,6 +151,7 @@ operations! {
         change_password(ChangePassword) -> ();
         rotate_password(RotatePassword) -> ();
         disable_password(DisablePassword) -> ();
+        set_user_cap(SetUserCap) -> ();
         set_issuer(SetIssuer) -> ();
         remove_issuer(RemoveIssuer) -> ();
         add_binding(AddBinding) -> Box<BindingInfo>;

@@ -23,7 +23,10 @@ use std::{
 
 use strongroom_wire::{
     SESSION_HANDLE_BIT,
-    limits::{DEFERRED_DESTRUCTIONS_MAX, FRAME_BYTES_MAX, SESSION_OBJECTS_MAX},
+    limits::{
+        DEFERRED_DESTRUCTIONS_MAX, FRAME_BYTES_MAX, SESSION_OBJECT_COPIES_BYTES_MAX,
+        SESSION_OBJECTS_MAX,
+    },
     message::{Operation, RestoreObjects, SessionObject},
     recent_handles::RecentHandles,
     wipe::Wiped,
@@ -31,8 +34,6 @@ use strongroom_wire::{
 
 use crate::lock::{lock, try_lock};
 
-/// Bytes of all kept objects. An object that does not fit is lost with its HSM.
-const BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes of the objects in one request, with room for the framing.
 const RESTORE_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
 
@@ -342,7 +343,9 @@ impl CacheState {
             return false;
         }
         let bytes = self.bytes - old.map_or(0, |old| old.blob.len()) + blob.len();
-        if bytes > BYTES_MAX || (old.is_none() && self.objects.len() >= SESSION_OBJECTS_MAX) {
+        if bytes > SESSION_OBJECT_COPIES_BYTES_MAX
+            || (old.is_none() && self.objects.len() >= SESSION_OBJECTS_MAX)
+        {
             // An old version would be worse than none.
             self.remove(handle);
             if !std::mem::replace(&mut self.full, true) {
@@ -598,7 +601,10 @@ mod tests {
             objects.keep(vec![SessionObject { blob, ..object(number, 1, 1) }], &hsm);
         }
         let state = lock(&objects.state);
-        assert!(state.bytes <= BYTES_MAX && state.objects.len() == BYTES_MAX / 500_000);
+        assert!(
+            state.bytes <= SESSION_OBJECT_COPIES_BYTES_MAX
+                && state.objects.len() == SESSION_OBJECT_COPIES_BYTES_MAX / 500_000
+        );
         drop(state);
         for request in objects.pending_updates(&SyncProgress::default()).restore {
             assert!(prost::Message::encoded_len(&request) < FRAME_BYTES_MAX);

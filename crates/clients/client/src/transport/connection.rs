@@ -15,7 +15,7 @@ use std::{
 use strongroom_wire::{
     API_LEVEL_MAX, API_LEVEL_MIN,
     frame::FrameError,
-    limits::{FRAME_BYTES_BEFORE_ATTACH_MAX, FRAME_BYTES_MAX},
+    limits::{FRAME_BYTES_BEFORE_ATTACH_MAX, FRAME_BYTES_MAX, RETURN_FRAME_BYTES_MAX},
     message::{
         Hello, HelloReply, Operation, Outcome, Pace, Ping, Reply, Request, Retry, TopologyReply,
     },
@@ -362,7 +362,13 @@ impl Connection {
             && self.spin.pays(begun);
         self.last_sequence = request.sequence;
         request.set_pace(if spins { Pace::Spinning } else { Pace::Plain });
-        let limit = self.request_limit;
+        let limit =
+            match request.operation {
+                Some(
+                    Operation::Decrypt(_) | Operation::UnwrapKey(_) | Operation::InsertMasked(_),
+                ) if self.request_limit == FRAME_BYTES_MAX => RETURN_FRAME_BYTES_MAX,
+                _ => self.request_limit,
+            };
         let data = self.outgoing.push_request(request, limit).map_err(|e| too_long(&e, limit))?;
         self.send(wait)?;
         drop(data);

@@ -3,7 +3,7 @@
 //!
 //! A thread has a shard, given to it round robin, so threads meet on a lock only if there are more of them than shards.
 //! A thread that finds nothing of its own takes a connection that nobody has used for a while, before a new one is
-//! opened: threads that come and go don't pile connections up.
+//! opened: threads that come and go don't pile connections up. The HSM closes those that then stay idle.
 //!
 //! The thread's number is kept in a thread-local without a destructor: one with a destructor would
 //! run code of this library at a thread's end, even after dlclose has unmapped it.
@@ -18,14 +18,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use strongroom_wire::limits::{PROGRAM_CONNECTIONS_MAX, SPARE_CONNECTION_MS_MAX};
+
 use super::connection::Connection;
 use crate::load_balancer::{CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, Liveness};
 use crate::lock::{lock, try_lock};
 
 /// Up to this many threads never share a shard.
 const SHARDS: usize = 64;
-/// Open connections of one client: an eighth of what an HSM allows to all. More threads wait.
-const CONNECTIONS_MAX: usize = 256;
 /// A connection that was not used for this long may go to another thread.
 const LEFT_ALONE: Duration = Duration::from_secs(1);
 
@@ -65,7 +65,7 @@ pub(crate) struct PooledConnection<'a> {
     permit: PoolPermit<'a>,
 }
 
-/// A place among the [`CONNECTIONS_MAX`], given back when dropped.
+/// A place among the [`PROGRAM_CONNECTIONS_MAX`], given back when dropped.
 pub(crate) struct PoolPermit<'a>(&'a ConnectionPool);
 
 impl ConnectionPool {
@@ -153,7 +153,7 @@ impl ConnectionPool {
     pub(crate) fn permit(&self) -> Option<PoolPermit<'_>> {
         self.open
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, |open| {
-                (open < CONNECTIONS_MAX).then_some(open + 1)
+                (open < PROGRAM_CONNECTIONS_MAX).then_some(open + 1)
             })
             .ok()
             .map(|_| PoolPermit(self))
@@ -164,6 +164,14 @@ impl ConnectionPool {
         self.retain(|connection| {
             connection.target.key != key
                 || (connection.target.load.standing() != Liveness::Gone && connection.is_alive())
+        });
+    }
+
+    /// Drops the connections that an HSM has closed because no thread used them.
+    pub(crate) fn drop_closed_spares(&self) {
+        let spare_time = Duration::from_millis(SPARE_CONNECTION_MS_MAX);
+        self.retain(|connection| {
+            connection.last_used.elapsed() < spare_time || connection.is_alive()
         });
     }
 
@@ -250,7 +258,7 @@ impl ConnectionPool {
 
     fn notify_waiters(&self) {
         // Threads wait only if all connections exist, which is rare.
-        if self.open.load(Ordering::Acquire) + 1 >= CONNECTIONS_MAX {
+        if self.open.load(Ordering::Acquire) + 1 >= PROGRAM_CONNECTIONS_MAX {
             self.returned.notify_one();
         }
     }

@@ -13,7 +13,7 @@ use strongroom_client::{
     config::{ConnectTarget, ServerAddress},
 };
 use strongroom_wire::{
-    limits::{DATA_BYTES_MAX, FRAME_BYTES_MAX},
+    limits::{DATA_BYTES_MAX, RETURN_FRAME_BYTES_MAX},
     message::{Decrypt, EncryptedReply, Operation, Outcome, Random, Role},
 };
 
@@ -81,7 +81,7 @@ fn a_request_over_the_limit_is_the_callers_fault_and_the_connection_goes_on() {
     let hsm = hsm(&pki);
     let client = Client::open(config(&pki, &hsm), "test").unwrap();
     client.login("user", Role::CryptoUser, b"1234").unwrap();
-    let decrypt = Decrypt { handle: 1, mechanism: None, data: vec![0; FRAME_BYTES_MAX] };
+    let decrypt = Decrypt { handle: 1, mechanism: None, data: vec![0; RETURN_FRAME_BYTES_MAX] };
     let error = client.call(0, Operation::Decrypt(decrypt)).unwrap_err();
     assert_eq!(error.ckr(), cryptoki_sys::CKR_DATA_LEN_RANGE);
     client.call(0, Operation::Random(Random { bytes: 1 })).unwrap();

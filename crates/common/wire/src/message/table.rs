@@ -229,6 +229,7 @@ operations! {
     AddBinding: "add-binding", ADMIN, 3, Change, Admins(User), NORMAL;
     RemoveBinding: "remove-binding", ADMIN, 3, Change, Admins(User), NORMAL;
     DisablePassword: "disable-password", ADMIN, 3, Change, Admins(User), NORMAL;
+    SetUserCap: "set-user-cap", ADMIN, 5, Change, Admins(User), NORMAL;
     EnrolGatewayKey: "enrol-gateway-key", USER, 3, Change, Unguarded, NORMAL;
 
     // Quorums.
@@ -320,6 +321,7 @@ impl Operation {
             Self::ChangePassword(it) => (None, &it.user),
             Self::RotatePassword(it) => (None, &it.user),
             Self::DisablePassword(it) => (None, &it.user),
+            Self::SetUserCap(it) => (None, &it.user),
             Self::ChangeMfa(it) => (None, &it.user),
             Self::UnlockByKey(it) => (None, &it.user),
             Self::AddBinding(it) => (None, &it.user),

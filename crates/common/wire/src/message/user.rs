@@ -68,6 +68,9 @@ pub struct UserReply {
     /// Whether an admin has deleted the password.
     #[prost(bool, tag = "9")]
     pub password_disabled: bool,
+    /// See [`SetUserCap`].
+    #[prost(uint32, optional, tag = "20")]
+    pub cap_percent: Option<u32>,
 }
 
 /// Answer to [`ListUsers`].
@@ -239,4 +242,15 @@ secret_messages! {
     ActivateCluster: password;
     InitToken: so_pin;
     InitPin: pin;
+}
+
+/// Caps a crypto user's part of each shared resource. What the user holds already stays.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct SetUserCap {
+    /// The user's name.
+    #[prost(string, tag = "1")]
+    pub user: String,
+    /// 1 to 100; 100 removes the cap.
+    #[prost(uint32, tag = "2")]
+    pub percent: u32,
 }

@@ -36,6 +36,9 @@ pub struct PeerRequest {
     /// The sender's delays, if it has any.
     #[prost(message, optional, tag = "4")]
     pub delays: Option<NodeDelays>,
+    /// The bytes that the sender's store can still take.
+    #[prost(uint64, optional, tag = "5")]
+    pub disk_room: Option<u64>,
     /// The operation.
     #[prost(
         oneof = "PeerOperation",
@@ -103,6 +106,9 @@ pub struct PeerReply {
     /// The receiver's delays, if it has any.
     #[prost(message, optional, tag = "3")]
     pub delays: Option<NodeDelays>,
+    /// The bytes that the receiver's store can still take.
+    #[prost(uint64, optional, tag = "4")]
+    pub disk_room: Option<u64>,
     /// The result.
     #[prost(
         oneof = "PeerResult",
@@ -611,7 +617,14 @@ mod tests {
     use super::*;
 
     fn request(operation: PeerOperation) -> PeerRequest {
-        PeerRequest { fence: 1, from: 2, to: 3, delays: None, operation: Some(operation) }
+        PeerRequest {
+            fence: 1,
+            from: 2,
+            to: 3,
+            delays: None,
+            operation: Some(operation),
+            disk_room: None,
+        }
     }
 
     #[test]

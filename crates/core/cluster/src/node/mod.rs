@@ -142,6 +142,7 @@ impl Node {
             catch_up: CatchUpTracker::new(options.clock.clone()),
             distances: PeerDistances::default(),
             delays,
+            disk_rooms: Default::default(),
             fence,
             jitter: Jitter::new(options.seed, node)?,
             transport,
@@ -401,6 +402,18 @@ impl Node {
     #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.shared.storage.is_full()
+    }
+
+    /// Takes the bytes that this node's store can still take, and returns the cluster's. If the log is too large for
+    /// that room, the node purges its older entries.
+    pub fn measured_disk_room(&self, bytes: u64, is_log_too_large: bool) -> crate::ClusterRoom {
+        self.shared.disk_rooms.measured(bytes, is_log_too_large)
+    }
+
+    /// The reader that knows the sizes of the store's contents; `None` on a simulated disk.
+    #[must_use]
+    pub fn blob_reader(&self) -> Option<&strongroom_store::BlobReader> {
+        self.shared.reader.blob_reader()
     }
 
     /// The median time of the last transactions, or that of one that hangs; `None` until there were a few.

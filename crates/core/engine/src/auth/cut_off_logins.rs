@@ -341,7 +341,7 @@ impl Connection {
             return Err(engine.no_change());
         }
         self.may(&Action::LogIn)?;
-        let permit = engine.passwords.permit()?;
+        let permit = engine.passwords.permit(self.id_of(&login.user))?;
         let user = self.read_state(|state| {
             let user = state.user_by_name(&login.user);
             user.filter(|user| user.role == role && user.verifier.is_some()).cloned()

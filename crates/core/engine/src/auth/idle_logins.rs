@@ -5,13 +5,14 @@
 //! HSMs, survives restarts and new leaders, and needs no rule for an HSM that does not answer.
 //!
 //! When the table of logins is crowded, HSMs report every few minutes, and the leader closes idle logins
-//! early to keep a quarter of the table free.
+//! early to keep a quarter of the table free. The same holds for a user's cap.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use strongroom_vault::{Command, Login, LoginId, State, limits};
+use strongroom_vault::{Command, Login, LoginId, State, UserId, limits};
+use strongroom_wire::usage::{self, Resource};
 
 use crate::engine::{ABSENCE_CHECK_MS, Engine};
 use crate::error::Error;
@@ -51,7 +52,8 @@ impl Engine {
 
     fn see_logins(&self, now_ms: u64) -> Result<(), Error> {
         let open = self.open_logins();
-        let again_ms = if open.len() >= CROWDED { CROWDED_SEEN_AGAIN_MS } else { SEEN_AGAIN_MS };
+        let again_ms =
+            if self.are_logins_crowded() { CROWDED_SEEN_AGAIN_MS } else { SEEN_AGAIN_MS };
         // The leader judges by its own clock, which may be ahead of this one.
         let now_ms = now_ms.max(self.replicator.state().read().time_ms());
         for logins in
@@ -66,7 +68,7 @@ impl Engine {
         let open = self.open_logins();
         // Their clients logged out here when the change could not be made.
         let mut logins = self.clients.ended_logins(&open);
-        let all_have_reported = self.crowded_for_ms(open.len()) >= IDLE_MS;
+        let all_have_reported = self.crowded_for_ms() >= IDLE_MS;
         let absent = self.confirmed_absent(&open, now_ms);
         if self.replicator.leads() {
             logins.extend(absent);
@@ -106,12 +108,18 @@ impl Engine {
     }
 
     /// Counts this check, and returns how long the table has been crowded at least.
-    fn crowded_for_ms(&self, open: usize) -> u64 {
-        if open < CROWDED {
+    fn crowded_for_ms(&self) -> u64 {
+        if !self.are_logins_crowded() {
             self.crowded_checks.store(0, Ordering::Relaxed);
             return 0;
         }
         self.crowded_checks.fetch_add(1, Ordering::Relaxed).saturating_mul(ABSENCE_CHECK_MS)
+    }
+
+    fn are_logins_crowded(&self) -> bool {
+        let state = self.replicator.state().read();
+        state.logins().count() >= CROWDED
+            || capped_logins(&state).any(|(_, held, cap)| held >= cap / 2)
     }
 
     /// The cluster's open logins, and when each was last seen.
@@ -135,5 +143,18 @@ fn surplus(state: &State, now_ms: u64) -> Vec<LoginId> {
     let mut ranked: Vec<_> = of_users.flat_map(|logins| logins.iter().enumerate()).collect();
     ranked.sort_by_key(|(younger, login)| (Reverse(*younger), login.seen_ms));
     let count = state.logins().count().saturating_sub(KEPT_MAX);
-    ranked.iter().take(count).map(|(_, login)| login.id).collect()
+    let mut closed = Vec::from_iter(ranked.iter().take(count).map(|(_, login)| login.id));
+    for (user, held, cap) in capped_logins(state) {
+        let own = idle.iter().rev().filter(|login| login.user == user);
+        closed.extend(own.take(held.saturating_sub(cap / 4 * 3)).map(|login| login.id));
+    }
+    closed
+}
+
+/// Each capped user who has logins, how many, and its cap.
+fn capped_logins(state: &State) -> impl Iterator<Item = (UserId, usize, usize)> {
+    state.holdings(Resource::Logins).into_iter().filter_map(|(user, held)| {
+        let cap = usage::cap(limits::LOGINS_MAX as u64, state.user(user)?.cap_percent?);
+        Some((user, held as usize, cap as usize))
+    })
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use cryptoki_sys::*;
 use strongroom_audit::records::{ChangeRecord, LOGIN_ADDRESS};
 use strongroom_vault::level::HAS_AUDITORS;
-use strongroom_vault::{Actor, Command, LoginId, Outcome, Phase, Role, State, User};
+use strongroom_vault::{Actor, Command, LoginId, Outcome, Phase, Role, State, User, UserId};
 use strongroom_wire::limits;
 use strongroom_wire::message::{self, ChildTicket, Login, LoginReply, MfaProof};
 
@@ -62,7 +62,7 @@ impl Connection {
             Ok(Outcome::LoginOpened(id)) => self.give_ticket(id, &user, public_key),
             Ok(_) => Err(Error::Bug("login")),
             // The password was right, so a full table of logins must not lock the user.
-            Err(refused @ Error::Refused(_)) if epoch == user.epoch => {
+            Err(refused @ (Error::Refused(_) | Error::OverShare(..))) if epoch == user.epoch => {
                 self.refund_login(&user)?;
                 Err(refused)
             }
@@ -227,7 +227,7 @@ impl Connection {
     ) -> Result<(HashPermit<'a>, Option<User>), Error> {
         let until_ms = self.engine.running_clock.monotonic_ms().saturating_add(CHARGE_TIMEOUT_MS);
         while self.engine.running_clock.monotonic_ms() < until_ms {
-            let permit = passwords.permit()?;
+            let permit = passwords.permit(self.id_of(name))?;
             if name.chars().count() > limits::USER_NAME_CHARS_MAX {
                 return Ok((permit, None));
             }
@@ -245,6 +245,11 @@ impl Connection {
             }
         }
         Err(Error::Busy)
+    }
+
+    /// The user whose turn a login waits for. All unknown names share one.
+    pub(crate) fn id_of(&self, name: &str) -> UserId {
+        self.engine.replicator.state().read().user_by_name(name).map_or(UserId(0), |user| user.id)
     }
 
     /// Takes back the failure that [`Self::prove`] counted in advance.

@@ -12,13 +12,14 @@ use argon2::{Algorithm, Argon2, Block, Params, Version};
 use cryptoki_sys::*;
 use strongroom_crypto::constant_time;
 use strongroom_crypto::{Hash, pbkdf2};
-use strongroom_vault::{PasswordVerifier, Personality, User};
+use strongroom_vault::{PasswordVerifier, Personality, User, UserId};
 use strongroom_wire::limits;
 use zeroize::Zeroizing;
 
 use crate::error::{Error, bail};
-use crate::low_priority::{LowPriority, Semaphore, SemaphorePermit};
 use crate::options::PasswordCost;
+use crate::shares::fair_queue::{FairQueue, QueuePermit};
+use crate::shares::low_priority::{LowPriority, Priority};
 
 /// Bytes of a salt.
 const SALT_BYTES: usize = 16;
@@ -70,7 +71,7 @@ pub(crate) struct PasswordHasher {
     cost: PasswordCost,
     fips_mode: bool,
     priority: LowPriority,
-    turns: Semaphore,
+    turns: FairQueue,
     /// How many passwords were checked by their hash.
     pub(crate) checks: AtomicU64,
 }
@@ -87,14 +88,14 @@ pub(crate) enum PasswordMatch {
 /// The right to compute one hash.
 pub(crate) struct HashPermit<'a> {
     hasher: &'a PasswordHasher,
-    _turn: SemaphorePermit<'a>,
+    _turn: QueuePermit<'a>,
 }
 
 /// A verifier for a password that a restore sets, before there is an engine; `None` if the hash fails.
 #[must_use]
 pub fn password_verifier(password: &[u8], fips_mode: bool) -> Option<PasswordVerifier> {
     let hasher = PasswordHasher::new(PasswordCost::default(), fips_mode, LowPriority::default());
-    hasher.permit().ok()?.verifier(password).ok()
+    hasher.permit(UserId(0)).ok()?.verifier(password).ok()
 }
 
 impl PasswordHasher {
@@ -103,20 +104,20 @@ impl PasswordHasher {
             cost,
             fips_mode,
             priority,
-            turns: Semaphore::new(HASHES_AT_ONCE),
+            turns: FairQueue::new(HASHES_AT_ONCE, false),
             checks: AtomicU64::new(0),
         }
     }
 
-    /// Waits for a turn. A login holds it until its charge is settled. So each HSM has at most one open charge, and
+    /// Waits for `user`'s turn. A login holds it until its charge is settled. So each HSM has at most one open charge, and
     /// the hash's cost bounds the rate of wrong attempts and of their log entries.
     ///
     /// # Errors
     /// [`Error::Busy`] if too many others wait.
-    pub(crate) fn permit(&self) -> Result<HashPermit<'_>, Error> {
+    pub(crate) fn permit(&self, user: UserId) -> Result<HashPermit<'_>, Error> {
         Ok(HashPermit {
             hasher: self,
-            _turn: self.turns.acquire(QUEUE_TIMEOUT).ok_or(Error::Busy)?,
+            _turn: self.turns.acquire(user, QUEUE_TIMEOUT).ok_or(Error::Busy)?,
         })
     }
 }
@@ -151,7 +152,7 @@ impl HashPermit<'_> {
                 .map(HashAlgorithm::Argon2id)
                 .map_err(|_| Error::Bug("argon2 parameters"))?,
         };
-        let hash = priority.call("password", || function.hash(password, salt))?;
+        let hash = priority.call("password", Priority::Low, || function.hash(password, salt))?;
         let salt = SaltString::encode_b64(salt).map_err(|_| Error::Bug("salt"))?;
         let (algorithm, version, params) = function.described()?;
         let text = PasswordHash {
@@ -171,7 +172,10 @@ impl HashPermit<'_> {
         password: &[u8],
         verifier: &PasswordVerifier,
     ) -> Result<bool, Error> {
-        Ok(self.hasher.priority.call("password", || compare(password, verifier, None))?
+        Ok(self
+            .hasher
+            .priority
+            .call("password", Priority::Low, || compare(password, verifier, None))?
             != PasswordMatch::Neither)
     }
 
@@ -188,9 +192,10 @@ impl HashPermit<'_> {
         let previous =
             user.and_then(|user| user.previous.as_ref()).map(|previous| &previous.verifier);
         match user.and_then(|user| user.verifier.as_ref()) {
-            Some(current) => {
-                self.hasher.priority.call("password", || compare(password, current, previous))
-            }
+            Some(current) => self
+                .hasher
+                .priority
+                .call("password", Priority::Low, || compare(password, current, previous)),
             None => self.verifier(password).map(|_| PasswordMatch::Neither),
         }
     }
@@ -338,7 +343,7 @@ mod tests {
     #[test]
     fn a_verifier_accepts_its_password_and_no_other() {
         let passwords = PasswordHasher::new(PasswordCost::default(), false, LowPriority::default());
-        let permit = passwords.permit().unwrap();
+        let permit = passwords.permit(UserId(0)).unwrap();
         let verifier = permit.verifier(b"correct horse").unwrap();
         assert!(verifier.0.starts_with(b"$argon2id$v=19$m=19456,t=2,p=1$"));
         let check = |password: &[u8]| compare(password, &verifier, None).unwrap();
@@ -350,7 +355,7 @@ mod tests {
     #[test]
     fn one_hash_checks_both_passwords_of_a_rotation() {
         let passwords = PasswordHasher::new(PasswordCost::CHEAPEST, false, LowPriority::default());
-        let permit = passwords.permit().unwrap();
+        let permit = passwords.permit(UserId(0)).unwrap();
         let first = permit.verifier(b"correct horse").unwrap();
         let next = permit.next_verifier(b"battery staple", &first).unwrap();
         let [first, next] = [first, next].map(|verifier| ParsedVerifier::parse(&verifier).unwrap());
@@ -365,11 +370,14 @@ mod tests {
             PasswordHasher::new(PasswordCost::default(), fips_mode, LowPriority::default())
         });
         for (maker, checker) in [(&fips, &other), (&other, &fips)] {
-            let verifier = maker.permit().unwrap().verifier(b"correct horse").unwrap();
+            let verifier = maker.permit(UserId(0)).unwrap().verifier(b"correct horse").unwrap();
             let is_pbkdf2 = verifier.0.starts_with(b"$pbkdf2-sha512$i=210000$");
             assert_eq!(is_pbkdf2, maker.fips_mode);
-            let next =
-                checker.permit().unwrap().next_verifier(b"battery staple", &verifier).unwrap();
+            let next = checker
+                .permit(UserId(0))
+                .unwrap()
+                .next_verifier(b"battery staple", &verifier)
+                .unwrap();
             let check = |password| compare(password, &next, Some(&verifier)).unwrap();
             assert_eq!(check(b"correct horse"), PasswordMatch::Previous);
             assert_eq!(check(b"correct horsf"), PasswordMatch::Neither);

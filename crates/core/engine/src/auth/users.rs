@@ -129,9 +129,11 @@ impl Connection {
         password::check_rules(self.personality(), &request.password)?;
         self.may_change_credentials(&name, role)?;
         let verifier = match self.read_state(|state| state.user_by_name(&name)?.verifier.clone()) {
-            Some(present) => {
-                self.engine.passwords.permit()?.next_verifier(&request.password, &present)?
-            }
+            Some(present) => self
+                .engine
+                .passwords
+                .permit(self.user_id())?
+                .next_verifier(&request.password, &present)?,
             // The vault's refusal says what is wrong with the user.
             None => self.new_verifier(&request.password)?,
         };
@@ -158,6 +160,7 @@ impl Connection {
                     mfa: user.has_mfa(),
                     password_disabled: user.is_password_disabled(),
                     quorum: user.request_key().is_some(),
+                    cap_percent: user.cap_percent,
                     previous_password_until_ms: match (&user.previous, user.previous_epoch(now_ms))
                     {
                         (Some(previous), Some(_)) => previous.valid_until_ms,
@@ -213,7 +216,7 @@ impl Connection {
     /// A verifier for a new password that keeps the rules.
     pub(crate) fn new_verifier(&mut self, password: &[u8]) -> Result<PasswordVerifier, Error> {
         password::check_rules(self.personality(), password)?;
-        self.engine.passwords.permit()?.verifier(password)
+        self.engine.passwords.permit(self.user_id())?.verifier(password)
     }
 
     /// Whether the vault allows an action, before work is done for it.

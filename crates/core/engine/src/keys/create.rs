@@ -14,6 +14,7 @@ use strongroom_vault::{
     Action, AttributeFlags, Command, Handle, NewObject, Object, ObjectId, ObjectMetadata, Outcome,
     Personality, Principal, UserId,
 };
+use strongroom_wire::limits::PBKDF2_ITERATIONS_MAX;
 use strongroom_wire::message::{
     self, CreateObject, GenerateKey, GenerateKeyPair, ObjectReply, PairReply,
 };
@@ -26,6 +27,7 @@ use crate::keys::compatibility::{
 use crate::keys::{extended, finite_field, links, material, template};
 use crate::masking::content::{ENCAPSULATED, ObjectContent};
 use crate::mechanisms::{operations, parameters};
+use crate::sessions::budget::ObjectLoad;
 use crate::sessions::objects::SessionObject;
 
 /// An object about to be created.
@@ -34,6 +36,9 @@ pub(crate) struct PendingObject {
     pub(crate) key: Option<Key>,
     pub(crate) attributes: Vec<Attribute>,
 }
+
+/// PBKDF2 with up to this many hashes takes about as long as an RSA signature.
+const PBKDF2_QUICK_HASHES: u64 = 10_000;
 
 impl Connection {
     /// C_GenerateKey.
@@ -103,7 +108,12 @@ impl Connection {
         };
         draft.meta.flags.set(AttributeFlags::LOCAL, true);
         draft.meta.generated_by = Some(mechanism.number);
-        let secret = strongroom_crypto::pbkdf2(hash, password, salt, iterations, length)?;
+        let derive = || strongroom_crypto::pbkdf2(hash, password, salt, iterations, length);
+        let secret = match u64::from(iterations) * length.div_ceil(hash.len()) as u64 {
+            ..=PBKDF2_QUICK_HASHES => derive(),
+            hashes if hashes <= PBKDF2_ITERATIONS_MAX.into() => self.yielding_if(true, derive),
+            _ => self.run_long(derive),
+        }?;
         let key = Key::from_secret(material::stored_type(key_type), secret.into_plain())?;
         self.make_key(draft, key)
     }
@@ -402,6 +412,7 @@ impl Connection {
         let session = if session.is_empty() {
             Vec::new()
         } else {
+            self.check_session_room(ObjectLoad::of(&session))?;
             store.add(call.sequence, call.lowest_unanswered, session)?
         };
         if let Err(error) = self.hand_out_made(&session) {

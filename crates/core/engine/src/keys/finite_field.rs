@@ -21,7 +21,7 @@ impl Connection {
         draft: ObjectDraft,
     ) -> Result<Outcome, Error> {
         let bits = draft.given_number(CKA_PRIME_BITS).unwrap_or(0);
-        let domain = self.yielding_if(true, || DomainParameters::generate(key_type, bits))?;
+        let domain = self.run_long(|| DomainParameters::generate(key_type, bits))?;
         let numbers = domain.attributes().map(|(kind, number)| Attribute::new(kind, number));
         let attributes =
             numbers.chain([Attribute::number(CKA_PRIME_BITS, domain.bits().into())]).collect();

@@ -237,6 +237,8 @@ impl Connection {
             login: session.login,
             content: Arc::clone(&session.content),
         };
+        let bytes = after.load().bytes.saturating_sub(session.load().bytes);
+        self.check_session_room(crate::sessions::budget::ObjectLoad { count: 0, bytes })?;
         let after = Arc::new(after);
         self.hand_out(&ClientCopy::Object(Arc::clone(&after)))?;
         if !self.client()?.objects.replace(session, after) {

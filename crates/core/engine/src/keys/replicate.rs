@@ -348,7 +348,7 @@ impl Connection {
                 id: _,
                 failures: _,
                 open_charges: _,
-                epoch: _, previous: _, curve_key: _, kit_unlock_ms: _, kit_key_ms: _,
+                epoch: _, previous: _, curve_key: _, kit_unlock_ms: _, kit_key_ms: _, cap_percent: _,
             } = user.cloned().ok_or_else(unknown)?;
             let verifier = verifier.ok_or_else(|| {
                 Error::arguments("cannot replicate a user that has no password: it is built in, or its password is disabled")

@@ -138,7 +138,7 @@ impl Engine {
         let is_slow =
             matches!(old.kind(), KeyKind::RsaPrivate | KeyKind::SchemePrivate(Scheme::SlhDsa(_)));
         let generate = || generate_like(old);
-        let key = if is_slow { self.slow_work.run(generate) } else { generate() }?;
+        let key = if is_slow { self.slow_work.run(object.owner, generate) } else { generate() }?;
         let mut keys = Vec::with_capacity(1 + halves.len());
         for half in &halves {
             let public = key.public_key().ok_or(Error::Bug("the private key has no public key"))?;

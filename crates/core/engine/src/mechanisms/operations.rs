@@ -219,7 +219,12 @@ impl Connection {
     fn decrypt_unrecorded(&mut self, request: &Decrypt, handle: u64) -> Result<Outcome, Error> {
         let (mechanism, content) = self.key_for(DECRYPT, handle, request.mechanism.as_ref())?;
         let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
-        check_length(&request.data, CKR_ENCRYPTED_DATA_LEN_RANGE)?;
+        if request.data.len() > limits::CIPHERTEXT_BYTES_MAX {
+            bail!(
+                CKR_ENCRYPTED_DATA_LEN_RANGE,
+                "the ciphertext has more data than the limit of 1 MiB"
+            );
+        }
         let plain = strongroom_crypto::decrypt(
             content.key()?,
             &self.adapted(mechanism),
@@ -410,8 +415,7 @@ fn check_input(
 /// An operation's data is bounded.
 pub(crate) fn check_length(data: &[u8], too_long: CK_RV) -> Result<(), Error> {
     if data.len() > limits::DATA_BYTES_MAX {
-        let max = limits::DATA_BYTES_MAX;
-        bail!(too_long, "the data is longer than {max} bytes");
+        bail!(too_long, "the data is longer than the limit of 1 MiB");
     }
     Ok(())
 }

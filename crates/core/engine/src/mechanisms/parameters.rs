@@ -6,6 +6,7 @@ use strongroom_crypto::{
     AgreementKdf, CounterKdf, Hash, Hkdf, Mechanism, MechanismKind, NumberField, Params, Prf,
 };
 use strongroom_vault::Personality;
+use strongroom_wire::limits::PBKDF2_ITERATIONS_MAX;
 use strongroom_wire::message::{
     self, CounterKdfParameter, EcdhParameter, GcmParameter, HkdfParameter, OaepParameter,
     Parameter, Pbkdf2Parameter, PssParameter, RsaAesParameter, SigningContextParameter,
@@ -17,8 +18,6 @@ use crate::error::Error;
 const BLOCK_BYTES: usize = 16;
 /// Salt, info, password or fixed input of a key derivation, in bytes.
 const KDF_BYTES_MAX: usize = 64 * 1024;
-/// PBKDF2's iterations: a second or two of a core's time.
-const PBKDF2_ITERATIONS_MAX: u32 = 2_000_000;
 /// ChaCha20's block counter and nonce, in bytes.
 const CHACHA20_STATE_BYTES: usize = 16;
 /// The initial value of RFC 3394, in bytes.

@@ -188,6 +188,7 @@ fn parts(operation: &mut Operation) -> Option<OperationParts<'_>> {
         | Operation::TransferAndDeleteUser(_)
         | Operation::RegisterQuorumKey(_)
         | Operation::DisablePassword(_)
+        | Operation::SetUserCap(_)
         | Operation::AddBinding(_)
         | Operation::RemoveBinding(_)
         | Operation::RemoveIssuer(_) => plain(),

@@ -186,7 +186,7 @@ impl Connection {
     fn check_requested_password(&mut self, request: &QuorumRequest) -> Result<(), Error> {
         let password = self.request.requested.as_ref().map(|it| &it.arguments.password);
         if let (Some(verifier), Some(password)) = (&request.terms.password, password)
-            && !self.engine.passwords.permit()?.matches(password, verifier)?
+            && !self.engine.passwords.permit(self.user_id())?.matches(password, verifier)?
         {
             let id = request.id;
             bail!(

@@ -100,7 +100,8 @@ impl Connection {
             Ok(state.approved_effects(&effects))
         })?;
         let password = Some(&arguments.password).filter(|it| !it.is_empty());
-        let password = password.map(|it| engine.passwords.permit()?.verifier(it)).transpose()?;
+        let password =
+            password.map(|it| engine.passwords.permit(self.user_id())?.verifier(it)).transpose()?;
         let statement = statement.encode_to_vec();
         Ok(RequestTerms {
             statement,

@@ -186,7 +186,8 @@ impl Connection {
         }
     }
 
-    pub(crate) fn detach(&mut self) {
+    /// Undoes an Attach. The login stays open.
+    pub fn detach(&mut self) {
         self.leave_login();
         if let Some(client) = self.client.take() {
             self.engine.clients.detach(&client, (self.engine.clock)());

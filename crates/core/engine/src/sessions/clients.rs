@@ -9,9 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use strongroom_vault::{ClientId, Handle, LoginId, UserId};
+use strongroom_wire::usage::{Resource, Share};
 
 use crate::lock;
-use crate::sessions::objects::{ObjectBudget, SessionObject, SessionObjects};
+use crate::sessions::budget::ObjectBudget;
+use crate::sessions::objects::{SessionObject, SessionObjects};
 
 /// Session objects of a client without a connection are kept this long, in milliseconds: its connection may have broken
 /// while it waits for something else.
@@ -73,7 +75,36 @@ impl ClientTable {
 
     /// How many session objects all clients have.
     pub(crate) fn session_objects(&self) -> u64 {
-        self.budget.count() as u64
+        self.budget.load().count
+    }
+
+    /// The use and the limit of session objects, or of their bytes.
+    pub(crate) fn share(&self, resource: Resource) -> Share {
+        self.budget.share(resource)
+    }
+
+    /// What each user holds of that.
+    pub(crate) fn holdings(&self, resource: Resource) -> BTreeMap<UserId, u64> {
+        let mut holdings = BTreeMap::new();
+        for (user, load) in lock(&self.contexts).values().map(|context| context.objects.load()) {
+            *holdings.entry(user).or_default() += load.amount(resource);
+        }
+        holdings
+    }
+
+    /// Forgets the clients without a connection that could restore their session objects, as after this HSM's restart.
+    pub(crate) fn drop_leftovers(&self) {
+        lock(&self.contexts).retain(|_, it| {
+            it.connections.load(Ordering::Relaxed) > 0 || !it.objects.is_restorable()
+        });
+    }
+
+    /// Does that once a quarter of a limit is used.
+    pub(crate) fn drop_leftovers_if_crowded(&self) {
+        let shares = [Resource::SessionObjects, Resource::SessionBytes].map(|it| self.share(it));
+        if shares.iter().any(|share| share.used >= share.limit / 4) {
+            self.drop_leftovers();
+        }
     }
 
     /// Adds a connection to a client.

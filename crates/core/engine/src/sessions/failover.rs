@@ -103,7 +103,13 @@ impl Connection {
         for object in request.objects.iter().filter(|object| !object_sealer.is_lost(object)) {
             restored.push(self.engine.object_sealer.open(holder, object)?);
         }
-        self.client()?.objects.restore(restored)
+        let objects = &self.client()?.objects;
+        let new = restored.iter().filter_map(|copy| match copy {
+            ClientCopy::Object(object) if objects.kept(copy.handle()).is_none() => Some(&**object),
+            _ => None,
+        });
+        self.check_session_room(crate::sessions::budget::ObjectLoad::of(new))?;
+        objects.restore(restored)
     }
 
     /// The connection's login.

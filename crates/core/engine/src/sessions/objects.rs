@@ -5,20 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use cryptoki_sys::CKR_DEVICE_MEMORY;
-use strongroom_vault::{AttributeFlags, Handle, LoginId, Object};
+use strongroom_vault::{AttributeFlags, Handle, LoginId, Object, UserId};
 use strongroom_wire::limits;
 use strongroom_wire::recent_handles::RecentHandles;
 
 use crate::error::Error;
 use crate::lock;
 use crate::masking::content::ObjectContent;
-
-/// Session objects of all clients of one HSM.
-const OBJECTS_OF_ALL_MAX: usize = 16 * limits::SESSION_OBJECTS_MAX;
+use crate::sessions::budget::{ObjectBudget, ObjectLoad};
 
 /// A session object.
 pub(crate) struct SessionObject {
@@ -34,6 +32,12 @@ pub(crate) struct SessionObject {
 impl SessionObject {
     pub(crate) fn is_private(&self) -> bool {
         self.object.meta.flags.contains(AttributeFlags::PRIVATE)
+    }
+
+    /// What it takes of the HSM's limits.
+    pub(crate) fn load(&self) -> ObjectLoad {
+        let values = self.content.attributes.iter().map(|it| it.value.len() as u64).sum::<u64>();
+        ObjectLoad { count: 1, bytes: values + self.object.meta.variable_bytes() }
     }
 
     /// The login that the object needs.
@@ -91,36 +95,6 @@ impl ClientCopy {
     }
 }
 
-/// Gives handles to, and counts, the session objects of all clients.
-pub(crate) struct ObjectBudget {
-    next: AtomicU64,
-    count: AtomicUsize,
-}
-
-impl ObjectBudget {
-    pub(crate) fn new(first: Handle) -> Self {
-        Self { next: AtomicU64::new(first.0), count: AtomicUsize::new(0) }
-    }
-
-    /// How many there are.
-    pub(crate) fn count(&self) -> usize {
-        self.count.load(Ordering::Relaxed)
-    }
-
-    /// Counts `new` more objects, unless all clients together would then have too many.
-    fn reserve(&self, new: usize) -> Result<(), Error> {
-        if self.count.fetch_add(new, Ordering::Relaxed) + new > OBJECTS_OF_ALL_MAX {
-            self.count.fetch_sub(new, Ordering::Relaxed);
-            return Err(full());
-        }
-        Ok(())
-    }
-
-    fn handle(&self) -> Handle {
-        Handle(self.next.fetch_add(1, Ordering::Relaxed) | Handle::SESSION_BIT)
-    }
-}
-
 /// One client's session objects.
 pub(crate) struct SessionObjects {
     budget: Arc<ObjectBudget>,
@@ -144,9 +118,33 @@ struct SessionObjectTable {
     made: BTreeMap<u64, Vec<Handle>>,
     /// Objects that the client has destroyed. A slower thread of it may still bring a copy.
     destroyed: RecentHandles,
+    /// That of all `objects`.
+    load: ObjectLoad,
+    /// The owner of the newest object. A client has one login at a time.
+    user: UserId,
+    /// The client once had more than it keeps copies of.
+    has_sole_copies: bool,
 }
 
 impl SessionObjectTable {
+    fn insert(&mut self, object: Arc<SessionObject>, budget: &ObjectBudget) {
+        self.remove(object.object.handle, budget);
+        budget.add(object.load());
+        (self.load, self.user) = (self.load + object.load(), object.object.owner);
+        // The copies are somewhat larger, and the client may have more on other HSMs.
+        self.has_sole_copies |=
+            self.load.bytes > limits::SESSION_OBJECT_COPIES_BYTES_MAX as u64 / 2;
+        self.objects.insert(object.object.handle, object);
+    }
+
+    /// Returns whether it existed.
+    fn remove(&mut self, handle: Handle, budget: &ObjectBudget) -> bool {
+        let Some(object) = self.objects.remove(&handle) else { return false };
+        budget.release(object.load());
+        self.load = self.load - object.load();
+        true
+    }
+
     /// Remembers a request's objects for its retry. Sequence 0 is never retried.
     fn remember(&mut self, sequence: u64, lowest_unanswered: u64, made: Vec<Handle>) {
         if sequence == 0 {
@@ -180,6 +178,17 @@ impl SessionObjects {
     pub(crate) fn is_empty(&self) -> bool {
         let store = lock(&self.store);
         store.objects.is_empty() && store.alias.is_empty()
+    }
+
+    /// The user that these objects count for, and their load.
+    pub(crate) fn load(&self) -> (UserId, ObjectLoad) {
+        let store = lock(&self.store);
+        (store.user, store.load)
+    }
+
+    /// Whether the client could bring all of them back.
+    pub(crate) fn is_restorable(&self) -> bool {
+        !lock(&self.store).has_sole_copies
     }
 
     pub(crate) fn get(&self, handle: Handle) -> Option<Arc<SessionObject>> {
@@ -255,13 +264,11 @@ impl SessionObjects {
         if store.objects.len() + objects.len() > limits::SESSION_OBJECTS_MAX {
             return Err(full());
         }
-        let new = objects.len();
-        self.budget.reserve(new)?;
-        let mut handles = Vec::with_capacity(new);
+        let mut handles = Vec::with_capacity(objects.len());
         for mut object in objects {
             object.object.handle = self.budget.handle();
             handles.push(object.object.handle);
-            store.objects.insert(object.object.handle, Arc::new(object));
+            store.insert(Arc::new(object), &self.budget);
         }
         store.remember(sequence, lowest_unanswered, handles.clone());
         Ok(handles)
@@ -291,18 +298,15 @@ impl SessionObjects {
         if store.objects.len() + added.len() > limits::SESSION_OBJECTS_MAX {
             return Err(full());
         }
-        self.budget.reserve(added.len())?;
         for kept in kept {
             // Looked at again: the same request may hold two versions.
             if !newer(&store, &kept) {
                 continue;
             }
             match kept {
-                ClientCopy::Object(kept) => drop(store.objects.insert(kept.object.handle, kept)),
+                ClientCopy::Object(kept) => store.insert(kept, &self.budget),
                 ClientCopy::Alias(alias) => {
-                    if store.objects.remove(&alias.handle).is_some() {
-                        self.budget.count.fetch_sub(1, Ordering::Relaxed);
-                    }
+                    store.remove(alias.handle, &self.budget);
                     self.has_aliases.store(true, Ordering::Release);
                     store.alias.insert(alias.handle, alias);
                 }
@@ -321,14 +325,13 @@ impl SessionObjects {
     /// Replaces an object by its changed self. `false` if it is gone, or changed meanwhile.
     pub(crate) fn replace(&self, before: &Arc<SessionObject>, after: Arc<SessionObject>) -> bool {
         let mut store = lock(&self.store);
-        match store.objects.get_mut(&before.object.handle) {
-            Some(present) if Arc::ptr_eq(present, before) => {
-                *present = after;
-                self.changed();
-                true
-            }
-            _ => false,
+        let is_present =
+            store.objects.get(&before.object.handle).is_some_and(|it| Arc::ptr_eq(it, before));
+        if is_present {
+            store.insert(after, &self.budget);
+            self.changed();
         }
+        is_present
     }
 
     /// Records that the object became `token`. Returns the client's new copy.
@@ -337,9 +340,7 @@ impl SessionObjects {
         let version = object.object.version + 1;
         let alias = HandleAlias { handle, token, version, needs: object.needs() };
         let mut store = lock(&self.store);
-        if store.objects.remove(&handle).is_some() {
-            self.budget.count.fetch_sub(1, Ordering::Relaxed);
-        }
+        store.remove(handle, &self.budget);
         self.has_aliases.store(true, Ordering::Release);
         store.alias.insert(handle, alias);
         self.changed();
@@ -354,10 +355,9 @@ impl SessionObjects {
     /// Destroys an object for the request `sequence`. Returns whether it existed.
     pub(crate) fn destroy(&self, handle: Handle, sequence: u64, lowest_unanswered: u64) -> bool {
         let mut store = lock(&self.store);
-        if store.objects.remove(&handle).is_none() {
+        if !store.remove(handle, &self.budget) {
             return false;
         }
-        self.budget.count.fetch_sub(1, Ordering::Relaxed);
         store.remember(sequence, lowest_unanswered, Vec::new());
         self.changed();
         true
@@ -368,8 +368,7 @@ impl SessionObjects {
         let mut store = lock(&self.store);
         for &handle in handles {
             store.destroyed.insert(handle);
-            if store.objects.remove(&Handle(handle)).is_some() {
-                self.budget.count.fetch_sub(1, Ordering::Relaxed);
+            if store.remove(Handle(handle), &self.budget) {
                 self.changed();
             }
         }
@@ -378,11 +377,11 @@ impl SessionObjects {
     /// Destroys all objects for which `is_so` is true.
     pub(crate) fn destroy_where(&self, is_so: impl Fn(&SessionObject) -> bool) {
         let mut store = lock(&self.store);
-        let before = store.objects.len();
-        store.objects.retain(|_, object| !is_so(object));
-        let gone = before - store.objects.len();
-        if gone > 0 {
-            self.budget.count.fetch_sub(gone, Ordering::Relaxed);
+        let gone = Vec::from_iter(
+            store.objects.values().filter(|it| is_so(it)).map(|it| it.object.handle),
+        );
+        for handle in gone {
+            store.remove(handle, &self.budget);
             self.changed();
         }
     }
@@ -394,19 +393,21 @@ impl SessionObjects {
 
 impl Drop for SessionObjects {
     fn drop(&mut self) {
-        let count = lock(&self.store).objects.len();
-        self.budget.count.fetch_sub(count, Ordering::Relaxed);
+        self.budget.release(lock(&self.store).load);
     }
 }
 
 fn full() -> Error {
-    Error::caller(CKR_DEVICE_MEMORY, "too many session objects: destroy some")
+    Error::caller(
+        CKR_DEVICE_MEMORY,
+        "this program is at its limit of 16,384 session objects: destroy some",
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use strongroom_vault::{ObjectId, ObjectMetadata, UserId};
+    use strongroom_vault::{ObjectId, ObjectMetadata};
 
     fn object(session: u64) -> SessionObject {
         let meta = ObjectMetadata::default();
@@ -478,13 +479,13 @@ mod tests {
         }
         objects.restore(vec![version(6, 4), version(6, 2), version(6, 5)]).unwrap();
         assert_eq!(present(6), Some(5));
-        assert_eq!(objects.budget.count.load(Ordering::Relaxed), 2);
+        assert_eq!(objects.budget.load().count, 2);
         let object = objects.get(Handle(Handle::SESSION_BIT | 5)).unwrap();
         let alias = objects.alias(&object, Handle::FIRST);
         objects.restore(vec![version(5, 9)]).unwrap();
         assert_eq!(present(5), None);
         assert_eq!(objects.resolve(alias.handle), Handle::FIRST);
-        assert_eq!(objects.budget.count.load(Ordering::Relaxed), 1);
+        assert_eq!(objects.budget.load().count, 1);
     }
 
     #[test]
@@ -496,7 +497,7 @@ mod tests {
         objects.restore(vec![ClientCopy::Alias(alias)]).unwrap();
         assert!(objects.get(handle).is_none());
         assert_eq!(objects.resolve(handle), Handle::FIRST);
-        assert_eq!(objects.budget.count.load(Ordering::Relaxed), 0);
+        assert_eq!(objects.budget.load().count, 0);
     }
 
     #[test]
@@ -506,10 +507,10 @@ mod tests {
         let max = limits::SESSION_OBJECTS_MAX as u64;
         let refused = objects.restore(all(max + 1)).unwrap_err();
         assert_eq!(refused.ckr(), CKR_DEVICE_MEMORY);
-        assert_eq!(objects.budget.count.load(Ordering::Relaxed), 0);
+        assert_eq!(objects.budget.load().count, 0);
         objects.restore(all(max)).unwrap();
         objects.restore(all(max)).unwrap();
-        assert_eq!(objects.budget.count.load(Ordering::Relaxed), max as usize);
+        assert_eq!(objects.budget.load().count, max);
     }
 
     #[test]
@@ -531,7 +532,7 @@ mod tests {
         }
         assert_eq!(objects.add(0, 0, vec![object(1)]).unwrap_err().ckr(), CKR_DEVICE_MEMORY);
         objects.destroy_where(|_| true);
-        assert_eq!(objects.budget.count.load(Ordering::Relaxed), 0);
+        assert_eq!(objects.budget.load().count, 0);
         objects.add(0, 0, vec![object(1)]).unwrap();
     }
 }

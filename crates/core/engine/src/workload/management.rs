@@ -4,11 +4,11 @@ use cryptoki_sys::CKR_ACTION_PROHIBITED;
 use strongroom_files::pem;
 use strongroom_pki::{Certificate, check_key, is_compressed, verify_message};
 use strongroom_vault::level::{HAS_SUBJECT_PATTERNS, HAS_WORKLOAD_LOGINS};
-use strongroom_vault::trust::{LoginBinding, TokenIssuer, TrustChange};
+use strongroom_vault::trust::{LoginBinding, TokenIssuer, TrustChange, UserCap};
 use strongroom_vault::{Action, Command, NodeId, Role, State, UserId, subject_pattern};
 use strongroom_wire::message::{
     AddBinding, BindingInfo, DisablePassword, EnrolGatewayKey, IssuerInfo, LoginTrustReply,
-    Outcome, SetIssuer,
+    Outcome, SetIssuer, SetUserCap,
 };
 
 use super::key_set::IssuerKeySet;
@@ -117,6 +117,12 @@ impl Connection {
     pub(crate) fn disable_password(&mut self, request: &DisablePassword) -> Result<(), Error> {
         let user = self.managed_user(&request.user, request.role)?;
         self.change_trust(TrustChange::DisablePassword(user.0))
+    }
+
+    pub(crate) fn set_user_cap(&mut self, request: &SetUserCap) -> Result<(), Error> {
+        let user =
+            self.managed_user(&request.user, strongroom_wire::message::Role::CryptoUser.into())?;
+        self.change_trust(TrustChange::SetCap(UserCap { user: user.0, percent: request.percent }))
     }
 
     /// It takes both the password and the owner's signature. Servers know the password, and an admin may have taken the

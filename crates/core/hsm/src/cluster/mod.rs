@@ -74,6 +74,7 @@ fn call_member(
         to: to.node.0,
         delays: None,
         operation: Some(operation),
+        disk_room: None,
     };
     let timeout = timeout + from.node.slowest_write() * SYNCS_PER_REQUEST_MAX;
     let reply = hsm.runtime.block_on(transport.call(to.node, &peer, request, timeout));

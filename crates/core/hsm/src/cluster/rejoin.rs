@@ -117,6 +117,7 @@ fn survey(hsm: &Hsm, own: &NodeStatus, other: &MemberStatus) -> Option<LogPositi
         to: other.node.0,
         delays: None,
         operation,
+        disk_room: None,
     };
     let call = hsm.transport.as_ref()?.call(other.node, &other.peer, request, SURVEY_TIMEOUT);
     match hsm.runtime.block_on(call).ok()?.result? {
@@ -145,6 +146,7 @@ fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, RejoinError> {
             to: node.0,
             delays: None,
             operation: Some(PeerOperation::Rejoin(Rejoin {})),
+            disk_room: None,
         };
         let call = transport.call(node, &peer, request, TIMEOUT);
         match hsm.runtime.block_on(call).map(|reply| reply.result) {

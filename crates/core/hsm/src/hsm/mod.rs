@@ -80,6 +80,7 @@ pub(crate) struct Hsm {
     pub(crate) transport: Option<Arc<PeerTransport>>,
     /// The connections of its clients.
     pub(crate) clients: Arc<ConnectionRegistry>,
+    pub(crate) shares: Arc<crate::server::shares::Shares>,
     path: PathBuf,
     /// The data folder's lock, until the store has it. Held while the membership state changes.
     folder: Mutex<Option<DataDirectory>>,
@@ -172,6 +173,7 @@ impl Hsm {
             rollback_marker: Mutex::new(config.rollback_marker.clone()),
             transport,
             clients: ConnectionRegistry::new(),
+            shares: Arc::default(),
             path: folder.path().to_owned(),
             folder: Mutex::new(Some(folder)),
             membership_state: RwLock::new(MembershipState::Waiting(None)),

@@ -34,6 +34,11 @@ pub(crate) trait RequestHandler {
     /// Called after each read. All requests that are handled until the next call were sent before this one.
     fn after_read(&mut self) {}
 
+    /// Called before each request. `false` closes the connection without running it.
+    fn begin_request(&self) -> bool {
+        true
+    }
+
     fn handle(&mut self, request: Self::Request) -> Self::Reply;
 
     /// Adds a reply to the next write.
@@ -113,6 +118,7 @@ fn run<S: RequestHandler>(
                 continue;
             }
             Ok(None) => return Err(CloseReason::Closed),
+            Ok(Some(_)) if !service.begin_request() => return Err(CloseReason::Closed),
             Ok(Some(request)) => {
                 let pace = S::pace(&request);
                 if pace != Pace::Batched {

@@ -2,11 +2,12 @@
 
 use std::sync::LazyLock;
 
-use strongroom_engine::LowPriority;
+use strongroom_engine::{LowPriority, Priority};
 
 /// The nice value of slow work, relative to signatures. Under full load it gets about a tenth of a signing thread's time:
 /// it costs the others little, and still ends.
 const NICE: i32 = 10;
+const NICE_MAX: i32 = 19;
 
 /// The cores that this process may use. Read it before confinement, which hides a container's quota.
 pub(crate) static CORES: LazyLock<u32> = LazyLock::new(|| {
@@ -20,10 +21,10 @@ pub(crate) fn low_priority() -> LowPriority {
 }
 
 /// Runs `work` on a thread of its own, because a thread cannot raise its priority again.
-fn run(name: &str, work: &(dyn Fn() + Sync)) {
+fn run(name: &str, priority: Priority, work: &(dyn Fn() + Sync)) {
     let at_low_priority = || {
         // If that fails, it runs at normal priority.
-        let _ = rustix::process::nice(NICE);
+        let _ = rustix::process::nice(if priority == Priority::Low { NICE } else { NICE_MAX });
         work();
     };
     std::thread::scope(|scope| {
@@ -45,7 +46,7 @@ mod tests {
     fn work_runs_at_a_lower_priority_and_the_caller_keeps_its_own() {
         let niceness = || rustix::process::getpriority_process(None).unwrap();
         let (before, during) = (niceness(), AtomicI32::new(i32::MIN));
-        run("test", &|| during.store(niceness(), Ordering::Relaxed));
+        run("test", Priority::Low, &|| during.store(niceness(), Ordering::Relaxed));
         assert_eq!(during.into_inner(), (before + NICE).min(19));
         assert_eq!(niceness(), before);
     }

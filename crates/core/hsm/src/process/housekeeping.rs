@@ -49,6 +49,7 @@ fn run_once(hsm: &Hsm, member: &Member) {
         member.node.found_disk_full();
     }
     if let Some(service) = &member.service {
+        hsm.shares.housekeeping(hsm, member, &service.engine);
         service.engine.housekeeping();
         service.engine.set_log_full(service.audit.is_full());
         if let Err(e) = service.audit.checkpoint_if_due(member.membership.node(), clock::now_ms()) {

@@ -10,8 +10,10 @@ use strongroom_vault::{Command, Quota, Replicator};
 use strongroom_wire::admin::{
     AdminOperation, AdminReply, AdminRequest, Initialize, SetQuota, UpdateAddress,
 };
-use strongroom_wire::limits::FRAME_BYTES_MAX;
+use strongroom_wire::frame::FrameError;
+use strongroom_wire::limits::{FRAME_BYTES_MAX, RETURN_FRAME_BYTES_MAX};
 use strongroom_wire::refusal::RefusalKind;
+use strongroom_wire::write_buffer::WriteBuffer;
 use strongroom_wire::{API_LEVEL_MAX, API_LEVEL_MIN, PORT_PEERS};
 
 use crate::Error;
@@ -212,6 +214,10 @@ impl RequestHandler for AdminService {
     fn frame_bytes_max(&self) -> usize {
         // The caller has proved the provisioner's key, and may bring backups.
         FRAME_BYTES_MAX
+    }
+
+    fn encode(reply: AdminReply, outgoing: &mut WriteBuffer) -> Result<(), FrameError> {
+        outgoing.push(&reply, RETURN_FRAME_BYTES_MAX)
     }
 
     fn idle_timeout(&self) -> Option<Duration> {

@@ -26,6 +26,7 @@ use crate::net::request_loop::{CloseReason, serve};
 use crate::os::stop::StopRequest;
 use crate::server::administration::AdminService;
 use crate::server::clients::ClientService;
+use crate::server::shares::connections::{ConnectionSlot, REFUSED_MAX};
 use crate::softhsm2::{TokenRegistry, TokenService, connector};
 
 /// Stack of a connection's thread. The deepest use is aws-lc's RSA-4096 and P-521 arithmetic, some
@@ -197,8 +198,17 @@ impl Listener {
             Ok(accepted) => accepted,
             Err(e) => return retry_accept(&e),
         };
+        let socket = Arc::new(socket);
         let (context, connections) = match self {
-            Self::Clients { hsm, .. } => (ConnectionContext::Client(Arc::clone(hsm)), clients),
+            Self::Clients { hsm, .. } => {
+                let address = peer.parse::<SocketAddr>().ok().map(|it| it.ip());
+                let Some(slot) =
+                    address.and_then(|it| ConnectionSlot::open(&hsm.shares, &socket, it))
+                else {
+                    return true;
+                };
+                (ConnectionContext::Client(Arc::clone(hsm), slot), clients)
+            }
             Self::Local { hsm, .. } => (ConnectionContext::Local(Arc::clone(hsm)), clients),
             Self::TokenDirectory { tokens, .. } => {
                 (ConnectionContext::TokenDirectory(Arc::clone(tokens)), clients)
@@ -245,7 +255,7 @@ fn retry_accept(error: &io::Error) -> bool {
 
 /// The state for a connection's thread.
 enum ConnectionContext {
-    Client(Arc<Hsm>),
+    Client(Arc<Hsm>, ConnectionSlot),
     Administrator(AdminPort),
     Local(Arc<Hsm>),
     TokenDirectory(Arc<TokenRegistry>),
@@ -253,12 +263,14 @@ enum ConnectionContext {
 
 impl ConnectionContext {
     /// Starts the connection's thread, unless there are too many.
-    fn spawn(self, socket: Socket, peer: String, connections: &Arc<ConnectionRegistry>) {
+    fn spawn(self, socket: Arc<Socket>, peer: String, connections: &Arc<ConnectionRegistry>) {
         let (name, max) = match self {
             Self::Administrator(_) => ("administrator", ADMINISTRATORS_MAX),
+            // Its slot is what counts. Those that were closed for others may still be ending.
+            Self::Client(..) => ("client", CONNECTIONS_MAX + 4 * REFUSED_MAX),
             _ => ("client", CONNECTIONS_MAX),
         };
-        let (socket, connections) = (Arc::new(socket), Arc::clone(connections));
+        let connections = Arc::clone(connections);
         let Some(guard) = connections.enter(&socket, max) else {
             return tracing::warn!(
                 peer,
@@ -294,14 +306,15 @@ impl ConnectionContext {
         socket.prepare()?;
         let mut received = ReadBuffer::default();
         match self {
-            Self::Client(hsm) => {
+            Self::Client(hsm, slot) => {
                 let (engine, tls, anchors) = client_service(&hsm)?;
                 let mut link = TlsLink::accept(socket, tls, &mut received, deadline)?;
                 let binding = link.channel_binding().map_err(io::Error::other)?;
                 let anchor = link.anchor(&anchors)?;
                 let channel = Channel { binding, local: false, peer: peer.to_owned(), anchor };
-                let mut service =
-                    ClientService::new(&engine, channel).with_api_cluster_id(&hsm.api_cluster_id);
+                let mut service = ClientService::new(&engine, channel)
+                    .with_api_cluster_id(&hsm.api_cluster_id)
+                    .with_slot(slot, engine);
                 Ok(serve(&mut link, &mut service, received, Some(deadline)))
             }
             Self::Local(hsm) => {
@@ -314,7 +327,7 @@ impl ConnectionContext {
             Self::TokenDirectory(tokens) if connector::is_connector(&socket)? => {
                 connector::receive_sockets(&socket, |passed| {
                     Self::TokenDirectory(Arc::clone(&tokens)).spawn(
-                        passed,
+                        Arc::new(passed),
                         peer.to_owned(),
                         connections,
                     );

@@ -132,6 +132,7 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.locked_admins = unlock::locked_admins(&state);
     if let Some(service) = &member.service {
         reply.problems = health::problems(hsm, service, &state, audit_bytes);
+        hsm.shares.report(&service.engine, &state, reply);
         let allowed = Some(state.cut_off_seconds()).filter(|it| *it != u64::MAX);
         if let (Some(allowed), Some(age)) = (allowed, node.stale_for) {
             let left = allowed.saturating_sub(age.as_secs());

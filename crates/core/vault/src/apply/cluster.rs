@@ -174,6 +174,7 @@ fn fixed_user(id: UserId, name: &str, role: Role) -> User {
         open_charges: Vec::new(),
         previous: None,
         kit_key_ms: 0,
+        cap_percent: None,
         kit_unlock_ms: 0,
     }
 }

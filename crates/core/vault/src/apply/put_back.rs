@@ -7,7 +7,7 @@ use cryptoki_sys::CKR_DEVICE_MEMORY;
 use super::{Reply, bad};
 use crate::ancestry::ancestors;
 use crate::last_use::LastUse;
-use crate::level::LINKS_KEY_PARTS;
+use crate::level::{LINKS_KEY_PARTS, SHARES_LIMITS};
 use crate::limits::{USER_RECORDS_BYTES_MAX, VERSION_NUMBER_MAX, VERSIONS_MAX};
 use crate::refusal::{failed, prohibited};
 use crate::rules::{KeyVersion, Rules, UseLedger};
@@ -33,7 +33,11 @@ impl State {
             return Ok(Outcome::Done);
         }
         set.objects.iter_mut().for_each(|it| self.admit(it));
-        if blobs.len() != set.objects.len() || !self.is_well_formed(&set) {
+        let markers =
+            set.records.iter().filter_map(|it| self.rescue_marker(it.owner, &it.content.parent));
+        let markers =
+            BTreeSet::from_iter(markers.filter(|_| self.level() >= SHARES_LIMITS).map(|it| it.id));
+        if blobs.len() != set.objects.len() || !self.is_well_formed(&set, &markers) {
             return Err(bad("the rescued objects are malformed"));
         }
         blobs.iter().try_for_each(|blob| super::check_blob(blob))?;
@@ -66,6 +70,7 @@ impl State {
             self.restart_waiting_period(record);
         }
         self.restore_settings(restored);
+        markers.into_iter().for_each(|id| self.remove_user_record(id));
         let handles: Vec<_> = set.objects.iter().map(|it| it.object.handle).collect();
         self.put_back(set);
         for handle in handles {
@@ -104,7 +109,8 @@ impl State {
     }
 
     /// Whether a set could have come from a state. Its decoder has checked the limits of each part.
-    fn is_well_formed(&self, set: &ObjectSet) -> bool {
+    /// The parents of `markers` may get further children.
+    fn is_well_formed(&self, set: &ObjectSet, markers: &BTreeSet<Handle>) -> bool {
         let (handles, count) = (BTreeSet::from_iter(set.handles()), set.handles().count());
         let ids = BTreeSet::from_iter(set.objects.iter().map(|it| it.object.id));
         let is_in_range =
@@ -117,7 +123,9 @@ impl State {
                 && (it.object.linked_key().is_none() || is_public_part(&it.object))
                 && references(it).all(is_in_range)
         };
-        let (mut names, mut parents) = (BTreeSet::new(), BTreeSet::new());
+        let markers = markers.iter().filter_map(|id| self.user_records.get(*id));
+        let mut parents = BTreeSet::from_iter(markers.map(|it| (it.owner, &it.content.parent)));
+        let mut names = BTreeSet::new();
         let are_records_valid = set.records.iter().all(|record| {
             let (name, parent) =
                 ((record.owner, &record.name), (record.owner, &record.content.parent));

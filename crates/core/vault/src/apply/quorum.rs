@@ -149,6 +149,7 @@ impl State {
                 | TrustChange::AddBinding(_)
                 | TrustChange::RemoveBinding(_)
                 | TrustChange::DisablePassword(_) => Service::User,
+                TrustChange::SetCap(_) => Service::User,
             },
             // An admin who gives a user a key acts in that user's name.
             Command::InsertObject { .. } if self.level() >= REPLICATION_HAS_QUORUM => Service::User,

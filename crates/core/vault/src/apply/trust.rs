@@ -5,14 +5,17 @@ use cryptoki_sys::CKR_PIN_INCORRECT;
 use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::guard::{AttackGuard, is_enforced};
-use crate::level::{HAS_SUBJECT_PATTERNS, HAS_WORKLOAD_LOGINS, ISSUER_KEYS_HAVE_ALGORITHMS};
+use crate::level::{
+    HAS_SUBJECT_PATTERNS, HAS_WORKLOAD_LOGINS, ISSUER_KEYS_HAVE_ALGORITHMS, SHARES_LIMITS,
+};
 use crate::limits::{
     BINDINGS_MAX, CLAIM_BYTES_MAX, ISSUER_BYTES_MAX, ISSUER_KEYS_MAX, ISSUER_NAME_CHARS_MAX,
     ISSUERS_MAX, KMS_ROLE_CHARS_MAX, LOGIN_KEY_BYTES_MAX, LOGIN_MAX_AGE_SECONDS,
 };
 use crate::refusal::{failed, prohibited};
 use crate::trust::{
-    GATEWAY_USERS, LoginBinding, RESERVED_KMS_ROLE, TokenIssuer, TrustChange, VerifiedBinding,
+    GATEWAY_USERS, LoginBinding, RESERVED_KMS_ROLE, TokenIssuer, TrustChange, UserCap,
+    VerifiedBinding,
 };
 use crate::{
     Action, Login, LoginId, NodeId, Outcome, Principal, Refusal, Role, State, User, UserId,
@@ -36,6 +39,7 @@ impl State {
             TrustChange::AddBinding(binding) => self.add_binding(binding),
             TrustChange::RemoveBinding(id) => self.remove_binding(id),
             TrustChange::DisablePassword(user) => self.disable_password(UserId(user)),
+            TrustChange::SetCap(cap) => self.set_cap(cap),
             TrustChange::EnrolGatewayKey(binding) => self.enrol_gateway_key(who, binding),
         }?;
         Ok(Outcome::Done)
@@ -315,6 +319,17 @@ impl State {
         self.end_logins(id, None);
         let user = self.workload_user(id)?.clone();
         self.put_user(User { verifier: None, previous: None, ..user.without_failures() });
+        Ok(())
+    }
+
+    fn set_cap(&mut self, UserCap { user, percent }: UserCap) -> Checked {
+        self.require_level(SHARES_LIMITS)?;
+        if !(1..=100).contains(&percent) {
+            return Err(bad("a cap must be 1 to 100 percent, and 100 removes it"));
+        }
+        let user = self.user(UserId(user)).filter(|user| user.role == Role::CryptoUser);
+        let user = user.cloned().ok_or_else(|| bad("only a crypto user can be capped"))?;
+        self.put_user(User { cap_percent: Some(percent).filter(|it| *it < 100), ..user });
         Ok(())
     }
 

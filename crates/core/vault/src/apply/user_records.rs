@@ -6,16 +6,20 @@ use cryptoki_sys::{CKO_SECRET_KEY, CKR_DEVICE_MEMORY};
 
 use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
-use crate::level::RECORDS_DISABLE_KEYS;
+use crate::level::{RECORDS_DISABLE_KEYS, SHARES_LIMITS};
 use crate::limits::{
     OBJECTS_PER_ENTRY_MAX, ROTATION_MS_MIN, TRANSACTION_RECORDS_MAX, USER_RECORD_KEYS_MAX,
-    USER_RECORD_NAME_BYTES_MAX, USER_RECORD_VALUE_BYTES_MAX, USER_RECORDS_BYTES_MAX,
+    USER_RECORD_NAME_BYTES_MAX, USER_RECORD_SPARE_BYTES, USER_RECORD_VALUE_BYTES_MAX,
+    USER_RECORDS_BYTES_MAX,
 };
 use crate::user_records::{HeldKey, NewKey, RecordTransaction, RecordWrite, UserRecord};
 use crate::{
     Action, AttributeFlags, Handle, NewObject, ObjectMetadata, Outcome, Principal, Refusal, State,
     UserId, attributes,
 };
+
+/// What disabling a key, or scheduling its deletion, may add to its record.
+const STATE_CHANGE_BYTES_MAX: usize = 32;
 
 impl State {
     pub(super) fn write_records(
@@ -111,7 +115,7 @@ impl State {
         let mut weight_bytes = self.user_records.weight_bytes();
         for (place, put) in puts.iter().enumerate() {
             let old = self.user_records.named(owner, &put.name);
-            check_put(put, old)?;
+            check_put(put, old, self.level() >= SHARES_LIMITS)?;
             let name = &put.content.parent;
             let earlier =
                 puts[..place].iter().find(|other| other.name == *name).map(|other| &other.content);
@@ -198,11 +202,17 @@ impl State {
     }
 }
 
-fn check_put(put: &RecordWrite, old: Option<&UserRecord>) -> Result<(), Refusal> {
+fn check_put(put: &RecordWrite, old: Option<&UserRecord>, has_spare: bool) -> Result<(), Refusal> {
     if !(1..=USER_RECORD_NAME_BYTES_MAX).contains(&put.name.len()) {
         return Err(bad("the record name must be 1 to 320 bytes long"));
     }
-    if put.content.value.len() > USER_RECORD_VALUE_BYTES_MAX {
+    // A full record must still be able to disable its keys, and then to take any change that adds nothing.
+    let growth_max = if put.content.disabled { STATE_CHANGE_BYTES_MAX } else { 0 };
+    let with_spare =
+        old.filter(|_| has_spare).map_or(0, |old| old.content.value.len() + growth_max);
+    let bytes_max = with_spare
+        .clamp(USER_RECORD_VALUE_BYTES_MAX, USER_RECORD_VALUE_BYTES_MAX + USER_RECORD_SPARE_BYTES);
+    if put.content.value.len() > bytes_max {
         return Err(Refusal::new(CKR_DEVICE_MEMORY, "the record is larger than 64 KiB"));
     }
     if (1..ROTATION_MS_MIN).contains(&put.content.rotate_every_ms) {

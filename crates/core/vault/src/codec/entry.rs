@@ -585,6 +585,7 @@ pub(super) fn user_to(user: &User) -> messages::User {
         curve_key: user.curve_key.clone(),
         kit_unlock_ms: user.kit_unlock_ms,
         kit_key_ms: user.kit_key_ms,
+        cap_percent: user.cap_percent,
         previous: user.previous.as_deref().map(previous_to).map(Box::new),
     }
 }
@@ -609,6 +610,7 @@ pub(super) fn user_from(message: messages::User) -> Result<User, Error> {
         curve_key: message.curve_key,
         kit_unlock_ms: message.kit_unlock_ms,
         kit_key_ms: message.kit_key_ms,
+        cap_percent: message.cap_percent,
         previous: message
             .previous
             .map(|previous| previous_from(*previous).map(Box::new))

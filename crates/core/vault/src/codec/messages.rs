@@ -299,7 +299,7 @@ pub(super) struct Login {
 
 #[derive(PartialEq, Message)]
 pub(super) struct ChangeTrust {
-    #[prost(oneof = "crate::trust::TrustChange", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "crate::trust::TrustChange", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub(super) change: Option<crate::trust::TrustChange>,
 }
 
@@ -490,6 +490,8 @@ pub(super) struct User {
     pub(super) kit_unlock_ms: u64,
     #[prost(uint64, tag = "12")]
     pub(super) kit_key_ms: u64,
+    #[prost(uint32, optional, tag = "13")]
+    pub(super) cap_percent: Option<u32>,
 }
 
 #[derive(PartialEq, Message)]

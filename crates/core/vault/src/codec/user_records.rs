@@ -5,7 +5,8 @@ use prost::Message;
 use super::entry::{new_object_from, new_object_to};
 use super::{Error, messages, open_format, seal_format};
 use crate::limits::{
-    RECORD_BYTES_MAX, USER_RECORD_KEYS_MAX, USER_RECORD_NAME_BYTES_MAX, USER_RECORD_VALUE_BYTES_MAX,
+    RECORD_BYTES_MAX, USER_RECORD_KEYS_MAX, USER_RECORD_NAME_BYTES_MAX, USER_RECORD_SPARE_BYTES,
+    USER_RECORD_VALUE_BYTES_MAX,
 };
 use crate::user_records::{
     HeldKey, NewKey, RecordTransaction, RecordWrite, UserRecord, UserRecordContent,
@@ -13,7 +14,10 @@ use crate::user_records::{
 use crate::{Command, Handle, LogIndex, UserId};
 
 // A held key takes at most 54 bytes, and a snapshot must carry the largest record.
-const _: () = assert!(USER_RECORD_VALUE_BYTES_MAX + 64 * USER_RECORD_KEYS_MAX <= RECORD_BYTES_MAX);
+const _: () = assert!(
+    USER_RECORD_VALUE_BYTES_MAX + USER_RECORD_SPARE_BYTES + 60 * USER_RECORD_KEYS_MAX
+        <= RECORD_BYTES_MAX
+);
 
 #[derive(PartialEq, Message)]
 pub(super) struct WriteRecords {

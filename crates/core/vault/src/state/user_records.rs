@@ -20,7 +20,7 @@ pub(crate) struct UserRecords {
     by_running_deadline_ms: BTreeSet<(u64, Handle)>,
     by_key: BTreeMap<Handle, Handle>,
     disabled_keys: BTreeSet<Handle>,
-    weight_bytes: usize,
+    weight_bytes: BTreeMap<UserId, usize>,
 }
 
 impl UserRecords {
@@ -58,7 +58,11 @@ impl UserRecords {
     }
 
     pub(crate) fn weight_bytes(&self) -> usize {
-        self.weight_bytes
+        self.weight_bytes.values().sum()
+    }
+
+    pub(crate) fn weight_bytes_of(&self, owner: UserId) -> usize {
+        self.weight_bytes.get(&owner).copied().unwrap_or(0)
     }
 
     pub(crate) fn put(&mut self, record: UserRecord) {
@@ -77,7 +81,7 @@ impl UserRecords {
         if content.disabled {
             self.disabled_keys.extend(record.keys.iter().map(|key| key.handle));
         }
-        self.weight_bytes += content.weight_bytes(name);
+        *self.weight_bytes.entry(owner).or_default() += content.weight_bytes(name);
         self.by_id.insert(id, record);
     }
 
@@ -95,7 +99,8 @@ impl UserRecords {
             self.by_key.remove(&key.handle);
             self.disabled_keys.remove(&key.handle);
         }
-        self.weight_bytes -= record.content.weight_bytes(&record.name);
+        *self.weight_bytes.entry(record.owner).or_default() -=
+            record.content.weight_bytes(&record.name);
         Some(record)
     }
 

@@ -194,7 +194,11 @@ impl AttributeList {
 
     /// Adds an instance, and returns it.
     pub(crate) fn add(&mut self, name: &str, value: Value) -> Result<Attribute> {
-        if self.0.len() >= ATTRIBUTES_MAX {
+        self.add_below(ATTRIBUTES_MAX, name, value)
+    }
+
+    pub(super) fn add_below(&mut self, max: usize, name: &str, value: Value) -> Result<Attribute> {
+        if self.0.len() >= max {
             bail!(InvalidField, "an object can have at most {ATTRIBUTES_MAX} attributes");
         }
         let index = self
@@ -242,3 +246,5 @@ impl AttributeList {
 }
 
 pub(crate) const ATTRIBUTES_MAX: usize = 256;
+/// The links for which a full object still has room, so that Re-key can replace it.
+pub(crate) const SPARE_LINKS: usize = 64;

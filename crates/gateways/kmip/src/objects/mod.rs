@@ -29,6 +29,8 @@ const NAMES_MAX: usize = 6;
 const LISTED_NAME_CHARS_MAX: usize = 256;
 /// Below a record's 64 KiB, so that the server's own attributes always find room.
 const ATTRIBUTE_BYTES_MAX: usize = 48 * 1024;
+/// At least what a link to another object takes.
+const LINK_BYTES: usize = 128;
 /// The number of an object's key in its record. More follow for long secret data, and for an AES key's HMAC.
 pub(crate) const FIRST_KEY: u32 = 1;
 
@@ -153,8 +155,11 @@ impl ManagedObject {
 
     /// Refuses what a client has added, if it is too much.
     pub(crate) fn check_size(&self) -> Result<()> {
+        let of_re_keys =
+            self.attributes.all(LINK).chain(self.attributes.get(ACTIVATION_DATE)).count();
         if self.attributes.names().count() > NAMES_MAX
-            || self.encode().encoded_len() > ATTRIBUTE_BYTES_MAX
+            || self.encode().encoded_len()
+                > ATTRIBUTE_BYTES_MAX + of_re_keys.min(SPARE_LINKS) * LINK_BYTES
         {
             bail!(
                 InvalidField,
@@ -195,7 +200,9 @@ impl ManagedObject {
     pub(crate) fn link(&mut self, kind: u32, other: &str) -> Result<()> {
         let link =
             vec![tag::LINK_TYPE.enumeration(kind), tag::LINKED_OBJECT_IDENTIFIER.text(other)];
-        self.attributes.add(LINK, Value::Structure(link)).map(drop)
+        self.attributes
+            .add_below(ATTRIBUTES_MAX + SPARE_LINKS, LINK, Value::Structure(link))
+            .map(drop)
     }
 
     pub(crate) fn has_passed(&self, date: &str) -> bool {

@@ -10,6 +10,7 @@ use rustix::net::sockopt;
 use strongroom_aws::http::{BlockingPool, READ_TIMEOUT, linger, stopped};
 use strongroom_gateway::lock;
 use strongroom_pki::Certificate;
+use strongroom_wire::limits::KMIP_CLIENT_CONNECTIONS_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -30,7 +31,6 @@ const IDLE_CONNECTIONS_PER_CLIENT_MAX: usize = 32;
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 /// A longer message is read only after the certificate was looked up. A shorter one's operation does that anyway.
 const UNAUTHENTICATED_BYTES_MAX: usize = 4096;
-const CONNECTIONS_PER_CLIENT_MAX: usize = 256;
 
 #[derive(Clone)]
 pub(super) struct ConnectionHandler {
@@ -42,6 +42,7 @@ pub(super) struct ConnectionHandler {
 
 impl ConnectionHandler {
     pub(super) async fn serve(self, stream: TcpStream, address: SocketAddr) {
+        let Some(slot) = self.gateway.monitor.connections.open(address.ip()) else { return };
         let Some(mut stream) = self.handshake(stream, address).await else { return };
         let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() else { return };
         let remote = Arc::new(RemoteClient {
@@ -51,6 +52,8 @@ impl ConnectionHandler {
                 .map(|it| quoted(it.common_name().unwrap_or_default()))
                 .unwrap_or_default(),
             is_known: AtomicBool::new(false),
+            slot,
+            is_over_share: AtomicBool::new(false),
         });
         let slot = ConnectionSlot::take(&self.gateway, &remote.fingerprint);
         let report = |error: &Error| self.gateway.refusals.request_failed(&remote, error);
@@ -70,7 +73,7 @@ impl ConnectionHandler {
                     let refuse = |_: &OperationRequest<'_>| {
                         bail!(
                             GeneralFailure,
-                            "this client has {CONNECTIONS_PER_CLIENT_MAX} connections open: close some"
+                            "this client has {KMIP_CLIENT_CONNECTIONS_MAX} connections open: close some"
                         )
                     };
                     (batch::answer(&content, report, refuse), false)
@@ -89,7 +92,7 @@ impl ConnectionHandler {
             if !matches!(written, Ok(Ok(()))) {
                 return;
             }
-            if !goes_on {
+            if !goes_on || remote.is_over_share.load(Ordering::Relaxed) {
                 break;
             }
         }
@@ -224,7 +227,7 @@ impl ConnectionSlot {
         Self {
             gateway: Arc::clone(gateway),
             fingerprint: fingerprint.to_owned(),
-            is_over_limit: count > CONNECTIONS_PER_CLIENT_MAX,
+            is_over_limit: count > KMIP_CLIENT_CONNECTIONS_MAX,
         }
     }
 }

@@ -12,9 +12,12 @@ use std::time::Instant;
 
 use serde_json::json;
 use strongroom_aws::http::{BlockingPool, HttpServer};
-use strongroom_gateway::{CHECK_INTERVAL, EventFiles, HealthCheck, Monitor, RecordSource};
+use strongroom_gateway::{
+    CHECK_INTERVAL, CallerSlot, EventFiles, HealthCheck, Monitor, RecordSource,
+};
 use strongroom_pki::calendar::{self, extended_time};
 use strongroom_wire::health::{Problem, ProblemKind};
+use strongroom_wire::limits::GATEWAY_CONNECTIONS_MAX;
 use strongroom_wire::message::Caller;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -30,8 +33,6 @@ use crate::operations::OperationContext;
 use crate::protocol::Item;
 use crate::tls::{ServerCertificate, ServerIdentity};
 
-/// Further connections wait to be accepted.
-const CONNECTIONS_MAX: u32 = 4096;
 /// Connections that have a thread for themselves, and threads for the requests of all others.
 const OWN_THREADS_MAX: usize = 96;
 const SHARED_THREADS_MIN: usize = 64;
@@ -98,7 +99,7 @@ impl BoundGateway {
             std::io::Result::Ok(HttpServer {
                 listener: listener.try_into()?,
                 tls: None,
-                connections_max: CONNECTIONS_MAX,
+                connections_max: GATEWAY_CONNECTIONS_MAX,
                 threads,
             })
         };
@@ -170,6 +171,9 @@ struct RemoteClient {
     common_name: String,
     /// Whether the cluster has ever confirmed its certificate on this connection.
     is_known: AtomicBool,
+    slot: CallerSlot,
+    /// Its client has too many of the gateway's last connections to keep this one.
+    is_over_share: AtomicBool,
 }
 
 impl Gateway {
@@ -190,6 +194,7 @@ impl Gateway {
             let client =
                 &caller.insert(ClientInfo::authenticate(attempt, &remote.fingerprint)?).value;
             remote.is_known.store(true, Ordering::Relaxed);
+            remote.is_over_share.store(!remote.slot.assign(&client.name), Ordering::Relaxed);
             let (principal, name) = (client.name.clone(), operation.name.to_owned());
             attempt.set_caller(Caller { principal, operation: name, ..Caller::default() });
             let store = ObjectStore { attempt, group: &client.group, dialect: client.dialect() };

@@ -24,7 +24,7 @@ use strongroom_wire::admin::{
     Recover, RecoverySignature, RecoveryStatement, RecoveryStatementReply, RemovalReply, RemoveHsm,
     SetQuota, Shutdown, SignedDevice, Status, StatusReply, UnlockAdmin, UpdateAddress, Zeroise,
 };
-use strongroom_wire::limits::FRAME_BYTES_MAX;
+use strongroom_wire::limits::{FRAME_BYTES_MAX, RETURN_FRAME_BYTES_MAX};
 use strongroom_wire::message::ClusterCsr;
 use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::{API_LEVEL_MAX, frame};
@@ -271,11 +271,14 @@ impl AdminClient {
     /// Sends any request, and returns the reply even if it is a refusal.
     pub fn exchange(&mut self, request: &AdminRequest) -> Result<AdminReply> {
         let written = frame::write(&mut self.stream, request, FRAME_BYTES_MAX);
-        written.and_then(|()| frame::read(&mut self.stream, FRAME_BYTES_MAX)).map_err(|e| match e {
-            frame::FrameError::Io(e) if e.kind() == ErrorKind::WouldBlock => {
-                unreachable(&self.hsm, &"the request timed out; its process may hang or be stopped")
+        written.and_then(|()| frame::read(&mut self.stream, RETURN_FRAME_BYTES_MAX)).map_err(|e| {
+            match e {
+                frame::FrameError::Io(e) if e.kind() == ErrorKind::WouldBlock => unreachable(
+                    &self.hsm,
+                    &"the request timed out; its process may hang or be stopped",
+                ),
+                e => unreachable(&self.hsm, &e),
             }
-            e => unreachable(&self.hsm, &e),
         })
     }
 }

@@ -70,6 +70,7 @@ fn send(hsm: &Hsm, recovery: u64, fence: u64, is_recipient: impl Fn(&Peer) -> bo
             to: 0,
             delays: None,
             operation: Some(PeerOperation::PreVote(PreVote::default())),
+            disk_room: None,
         };
         // The reply is ignored: the old side may have removed this HSM since, and must not be able to end it.
         hsm.runtime.spawn(transport.call(node, &peer, request, TIMEOUT));

@@ -176,6 +176,7 @@ fn survey_all(hsm: &Hsm, member: &Member) -> Vec<(MemberStatus, Option<LogPositi
             to: other.node.0,
             delays: None,
             operation: Some(PeerOperation::Survey(LogPositionRequest {})),
+            disk_room: None,
         };
         let call = hsm.transport.as_ref()?.call(other.node, &other.peer, request, timeout);
         match hsm.runtime.block_on(call).ok()?.result? {

@@ -1,40 +1,13 @@
-//! The one table of the vault's limits. Every HSM enforces them in the same way.
-//!
-//! Some limits repeat the wire's numbers. The vault must enforce them for every proposer, and it depends on no other
-//! crate of ours.
+//! Bounds of the replicated state and its log. Every HSM enforces them in the same way.
 
-/// Label (CKA_LABEL), in bytes.
-pub const LABEL_BYTES_MAX: usize = 1024;
-/// Identifier (CKA_ID), in bytes.
-pub const ID_BYTES_MAX: usize = 1024;
-/// Attributes in one template.
-pub const TEMPLATE_ATTRIBUTES_MAX: usize = 128;
-/// Attributes in a template that is itself an attribute's value (CKA_WRAP_TEMPLATE, …).
-pub const NESTED_TEMPLATE_ATTRIBUTES_MAX: usize = 32;
-/// One attribute's value, in bytes, except CKA_VALUE.
-pub const ATTRIBUTE_VALUE_BYTES_MAX: usize = 64 * 1024;
-/// CKA_VALUE, of data and certificates, in bytes.
-pub const OBJECT_VALUE_BYTES_MAX: usize = 1024 * 1024;
-/// One attribute's value that is kept as metadata, in memory, in bytes (CKA_SUBJECT, …).
-pub const META_VALUE_BYTES_MAX: usize = 4096;
-/// All values of one object that are kept in [`crate::ObjectMetadata::more`], in bytes.
+use super::*;
+
+/// All values of one object that are kept in its metadata, in bytes.
 pub const META_MORE_BYTES_MAX: usize = 16 * 1024;
-/// User name, in characters (CloudHSM: 31, letters, digits and `_`).
-pub const USER_NAME_CHARS_MAX: usize = 31;
 /// A password's verifier (PHC string), in bytes.
 pub const VERIFIER_BYTES_MAX: usize = 1024;
-/// Failed logins before a user is locked, counted over the cluster.
-pub const LOGIN_FAILURES_MAX: u32 = 5;
-/// How long the previous password may stay valid after a rotation, in seconds: 90 days.
-pub const KEEP_PREVIOUS_SECONDS_MAX: u64 = 90 * 24 * 3600;
-/// Users of a cluster.
-pub const USERS_MAX: usize = 1024;
-/// Open logins (tickets) of a cluster.
-pub const LOGINS_MAX: usize = 65_536;
 /// Logins that one entry says to be in use.
 pub const SEEN_LOGINS_MAX: usize = 1024;
-/// Trusted issuers of tokens.
-pub const ISSUERS_MAX: usize = 32;
 /// An issuer's name, in characters.
 pub const ISSUER_NAME_CHARS_MAX: usize = 32;
 /// One issuer's keys.
@@ -43,31 +16,21 @@ pub const ISSUER_KEYS_MAX: usize = 32;
 pub const ISSUER_BYTES_MAX: usize = 64 * 1024;
 /// An issuer, audience or subject, in bytes: OpenID Connect's limit for a subject.
 pub const CLAIM_BYTES_MAX: usize = 255;
-/// Bindings. With all users and issuers, they fit into one audit record.
-pub const BINDINGS_MAX: usize = 1000;
 /// A bound key's SubjectPublicKeyInfo, in bytes.
 pub const LOGIN_KEY_BYTES_MAX: usize = 2048;
 /// A KMS role's name, in characters, as in IAM.
 pub const KMS_ROLE_CHARS_MAX: usize = 64;
 /// A binding's maximum age, if it has one.
 pub const LOGIN_MAX_AGE_SECONDS: std::ops::RangeInclusive<u64> = 2..=366 * 24 * 3600;
-/// Token objects of a cluster.
-pub const OBJECTS_MAX: usize = 1_000_000;
 /// Token objects made by one entry (a key pair is two).
 pub const OBJECTS_PER_ENTRY_MAX: usize = 4;
 /// A sealed blob, in bytes: an operation's data (1 MiB) and what sealing adds.
 pub const BLOB_BYTES_MAX: usize = 1024 * 1024 + 64 * 1024;
-/// Clients whose recent replies are remembered for retries.
-pub const REMEMBERED_CLIENTS_MAX: usize = 4096;
-/// Recent replies remembered for one client.
-pub const REMEMBERED_REPLIES_MAX: usize = 64;
 /// Runs of sequences of one client that are known to have run though their replies are forgotten.
 pub const FORGOTTEN_RANGES_MAX: usize = 256;
 /// How long a client is remembered after its last change, in milliseconds of applied time. No client retries
 /// longer.
 pub const CLIENT_MEMORY_MS_MIN: u64 = 60_000;
-/// A certificate of the owner's, in bytes of DER.
-pub const CERTIFICATE_BYTES_MAX: usize = 20_000;
 /// The owner's settings: credentials, the kit's holders, and the servers' certificates.
 pub const OWNERSHIP_BYTES_MAX: usize = 64 * 1024;
 /// A cluster's identifier, in characters.
@@ -84,19 +47,12 @@ pub const CALLER_BYTES_MAX: usize = 4096;
 pub const COVERAGE_GAPS_MAX: usize = 16;
 /// The name of a user's record.
 pub const USER_RECORD_NAME_BYTES_MAX: usize = 320;
-/// The value of a user's record.
-pub const USER_RECORD_VALUE_BYTES_MAX: usize = 64 * 1024;
-/// Keys that one record holds.
-pub const USER_RECORD_KEYS_MAX: usize = 1024;
-/// The memory of all users' records, beyond which the cluster takes no new one.
-pub const USER_RECORDS_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// The room beyond [`super::USER_RECORD_VALUE_BYTES_MAX`] for a change of state, from level 5 on.
+pub const USER_RECORD_SPARE_BYTES: usize = 1024;
 /// Records that one transaction changes, and conditions of one request.
 pub const TRANSACTION_RECORDS_MAX: usize = 16;
 /// The shortest time between two keys that a record's schedule adds.
 pub const ROTATION_MS_MIN: u64 = 3_600_000;
-
-/// HSMs of a cluster (CloudHSM: 28), witnesses not counted.
-pub const HSMS_MAX: usize = 28;
 /// Recoveries of which the state remembers where they branched off.
 pub const FENCE_ENDS_MAX: usize = 64;
 /// Witnesses of a cluster: one makes two HSMs' votes odd.
@@ -123,8 +79,6 @@ pub const JOIN_APPROVALS_MAX: u32 = 20;
 pub const RECOVERY_KEYS_MAX: usize = 20;
 /// One such key's SubjectPublicKeyInfo, in bytes.
 pub const RECOVERY_KEY_BYTES_MAX: usize = 1024;
-/// One member's secrets of one epoch, sealed, in bytes.
-pub const SEALED_SECRETS_BYTES_MAX: usize = 16 * 1024;
 /// Epochs whose sealed secrets are kept for members that come late.
 pub const ROTATIONS_MAX: u64 = 64;
 /// Objects re-masked by one entry.
@@ -133,7 +87,6 @@ pub const REMASK_OBJECTS_MAX: usize = 1024;
 pub const REMASK_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// How long an HSM that is cut off from the majority uses keys by default, in seconds.
 pub const CUT_OFF_SECONDS_DEFAULT: u64 = 3600;
-
 /// A signed checkpoint of an audit chain, in bytes.
 pub const AUDIT_CHECKPOINT_BYTES_MAX: usize = 1024;
 /// Heads of audit chains that are kept, of HSMs that are gone too.
@@ -148,51 +101,22 @@ pub const DOMAIN_HOLDERS_MAX: usize = 20;
 pub const HOLDER_KEY_BYTES_MAX: usize = 1024;
 /// A holder's share of the domain's key, sealed, in bytes (RSA-4096: 512).
 pub const DOMAIN_SHARE_BYTES_MAX: usize = 512;
-/// Quorum tokens of a cluster (CloudHSM: 1,024); expired ones go first.
-pub const QUORUM_TOKENS_MAX: usize = 1024;
-/// Quorum requests of one user.
-pub const REQUESTS_PER_USER_MAX: usize = 32;
-/// Those of a cluster, beyond which only admins can file one.
-pub const REQUESTS_MAX: usize = 1024;
 /// Quorums that one request needs.
 pub const REQUEST_SCOPES_MAX: usize = 32;
 /// Signatures of one request.
 pub const REQUEST_APPROVALS_MAX: usize = 48;
 /// A request's statement, in bytes.
 pub const STATEMENT_BYTES_MAX: usize = 96 * 1024;
-/// A key's named approvers.
-pub const NAMED_APPROVERS_MAX: usize = 20;
-/// A quorum value (CloudHSM: 8).
-pub const QUORUM_MAX: u32 = 8;
 /// Crypto users that one key is shared with.
 pub const SHARED_USERS_MAX: usize = 1024;
-/// Trust anchors of client certificates (CloudHSM: 2).
-pub const TRUST_ANCHORS_MAX: usize = 2;
 /// Certificates of one trust anchor: itself and its chain.
 pub const TRUST_ANCHOR_CHAIN_MAX: usize = 8;
-/// A trust anchor as it was registered, in bytes of PEM (CloudHSM: 6,980).
-pub const TRUST_ANCHOR_BYTES_MAX: usize = 6_980;
-
-/// Tags of one key (as of an AWS resource).
-pub const TAGS_MAX: usize = 50;
-/// A tag's name, in bytes.
-pub const TAG_KEY_BYTES_MAX: usize = 128;
-/// A tag's value, in bytes.
-pub const TAG_VALUE_BYTES_MAX: usize = 256;
-/// Mechanisms that a key's policy names.
-pub const POLICY_MECHANISMS_MAX: usize = 64;
-/// Networks that a key's policy names.
-pub const POLICY_NETWORKS_MAX: usize = 64;
-/// Networks of the cluster's security group.
-pub const SECURITY_GROUP_NETWORKS_MAX: usize = 64;
 /// The period in which uses of a key are counted, in seconds.
 pub const PERIOD_SECONDS_MAX: u64 = 366 * 24 * 3600;
 /// The shortest rotation period, in seconds.
 pub const ROTATION_SECONDS_MIN: u64 = 1;
 /// The longest rotation period, in seconds.
 pub const ROTATION_SECONDS_MAX: u64 = 100 * 366 * 24 * 3600;
-/// Versions of one key.
-pub const VERSIONS_MAX: u32 = 1000;
 /// A version's number from level 5 on, which the external key store writes in 3 bytes.
 pub const VERSION_NUMBER_MAX: u32 = (1 << 24) - 1;
 /// Public halves that one rotation replaces.
@@ -205,19 +129,12 @@ pub const KEY_COPIES_MAX: usize = 64;
 pub const RELINKED_PARTS_MAX: usize = 64;
 /// Blocks of one key's uses that may still be given back.
 pub const LEASES_MAX: usize = 64;
-
-/// How long deleted keys may be kept, in seconds: 90 days.
-pub const KEEP_DELETED_SECONDS_MAX: u64 = 90 * 24 * 3600;
 /// How long a new cluster of servers keeps them: 7 days.
 pub const KEEP_DELETED_SECONDS_DEFAULT: u64 = 7 * 24 * 3600;
-/// Deleted keys that are kept for one owner.
-pub const DELETED_KEYS_PER_OWNER_MAX: usize = 10_000;
 /// Under dual control, only a deleted key that has lived for less than this can be displaced.
 pub const TEMPORARY_KEY_MS_MAX: u64 = 3_600_000;
 /// Under the join policy `quorum`, the time between two unlockings of an admin by the kit. Each allows five more guesses.
 pub const KIT_UNLOCK_MS_MIN: u64 = 3_600_000;
-/// Their records together, without the blobs, in bytes.
-pub const DELETED_BYTES_PER_OWNER_MAX: usize = 32 * 1024 * 1024;
 /// Deleted keys that one entry destroys or brings back.
 pub const EXPIRED_PER_ENTRY_MAX: usize = 4096;
 /// Bindings that a deleted user's record lists.

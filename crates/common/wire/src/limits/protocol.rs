@@ -1,48 +1,24 @@
-//! The one table of limits. A peer that goes over one gets an error, never more memory.
+//! Bounds and time-outs of the messages between programs.
+
+use super::{CONNECTIONS_MAX, DATA_BYTES_MAX};
 
 /// A frame's payload on an attached connection, in bytes.
 pub const FRAME_BYTES_MAX: usize = DATA_BYTES_MAX + 64 * 1024;
+/// A frame that brings back what an earlier one has made: a ciphertext with its tag, or a key from a backup.
+pub const RETURN_FRAME_BYTES_MAX: usize = FRAME_BYTES_MAX + 192 * 1024;
+/// A ciphertext: data with its IV, tag and padding.
+pub const CIPHERTEXT_BYTES_MAX: usize = DATA_BYTES_MAX + 64;
 /// A frame's payload before the connection has attached, in bytes.
 pub const FRAME_BYTES_BEFORE_ATTACH_MAX: usize = 64 * 1024;
-/// Data of one operation (encrypt, sign, digest, wrap, certificate value), in bytes.
-pub const DATA_BYTES_MAX: usize = 1024 * 1024;
 /// Audit records, or a backup's bytes, in one reply. It leaves room for the status that port 2224 adds to each reply.
 pub const PAGE_BYTES_MAX: usize = 512 * 1024;
 /// An audit record's body that a client accepts in parts, in bytes. Up to version 0.3.0, one record could hold 64 KiB of
 /// key uses from each connection.
 pub const AUDIT_BODY_BYTES_READ_MAX: usize = CONNECTIONS_MAX * 64 * 1024;
-/// Random bytes of one request.
-pub const RANDOM_BYTES_MAX: usize = 1024 * 1024;
-/// Attributes in one template.
-pub const TEMPLATE_ATTRIBUTES_MAX: usize = 128;
-/// One attribute's value, in bytes; CKA_VALUE, which data and certificates have, is data ([`DATA_BYTES_MAX`]).
-pub const ATTRIBUTE_VALUE_BYTES_MAX: usize = 64 * 1024;
-/// Label (CKA_LABEL), in bytes. CloudHSM allows 127 characters; other tokens more.
-pub const LABEL_BYTES_MAX: usize = 1024;
-/// Identifier (CKA_ID), in bytes.
-pub const ID_BYTES_MAX: usize = 1024;
-/// User name, in characters (CloudHSM: 31, letters, digits and `_`).
-pub const USER_NAME_CHARS_MAX: usize = 31;
 /// Password in personality `cloudhsm`, in characters.
 pub const PASSWORD_CHARS_MIN: usize = 8;
-/// Password in personality `cloudhsm`, in characters.
-pub const PASSWORD_CHARS_MAX: usize = 32;
 /// PIN in personality `token`, in bytes.
 pub const PIN_BYTES_MIN: usize = 4;
-/// PIN in personality `token`, in bytes.
-pub const PIN_BYTES_MAX: usize = 255;
-/// Failed logins before a user is locked, counted over the cluster.
-pub const LOGIN_FAILURES_MAX: u32 = 5;
-/// Users of a cluster.
-pub const USERS_MAX: usize = 1024;
-/// Token objects of a cluster.
-pub const OBJECTS_MAX: usize = 1_000_000;
-/// Open logins (tickets) of a cluster.
-pub const LOGINS_MAX: usize = 65_536;
-/// Sessions of one application (CloudHSM: 1,024), in personality `token` too.
-pub const SESSIONS_MAX: usize = 1024;
-/// Session objects of one application.
-pub const SESSION_OBJECTS_MAX: usize = 16_384;
 /// Masked session objects in one reply, in bytes: with the reply's other parts they fit a frame.
 pub const SESSION_OBJECT_BLOBS_BYTES_MAX: usize = DATA_BYTES_MAX + 32 * 1024;
 /// Handles in one reply to a search.
@@ -62,16 +38,10 @@ pub const FOUND_MS_MAX: u64 = CUT_OFF_MS;
 pub const ATTRIBUTE_TYPES_MAX: usize = 256;
 /// Their values together, in bytes: an object's at its longest, and its metadata. They fit a frame.
 pub const ATTRIBUTES_READ_BYTES_MAX: usize = DATA_BYTES_MAX + 32 * 1024;
-/// Connections to one HSM (CloudHSM: 2,048).
-pub const CONNECTIONS_MAX: usize = 2048;
-/// Clients whose recent replies are remembered for retries.
-pub const REMEMBERED_CLIENTS_MAX: usize = 4096;
 /// Recent replies remembered for one client.
 pub const REMEMBERED_REPLIES_MAX: usize = 64;
 /// AES key lengths, in bytes.
 pub const AES_KEY_BYTES: [usize; 3] = [16, 24, 32];
-/// Generic secrets, in bytes.
-pub const GENERIC_SECRET_BYTES_MAX: usize = 800;
 /// PEM certificate given to the administration port, in bytes (AWS: 20,000 characters).
 pub const CERTIFICATE_BYTES_MAX: usize = 20_000;
 /// HSMs in one topology (AWS: 28 in a cluster), with room.
@@ -135,26 +105,21 @@ pub const CLOCK_APART_MS_MAX: u64 = 10_000;
 pub const APPROVALS_MAX: usize = 32;
 /// Signatures under one approval.
 pub const APPROVAL_SIGNATURES_MAX: usize = 8;
-/// The reason of a quorum request, in bytes.
-pub const REQUEST_REASON_BYTES_MAX: usize = 512;
 /// A quorum request's usual lifetime, in seconds.
 pub const REQUEST_SECONDS_DEFAULT: u32 = 86_400;
-/// Its longest.
-pub const REQUEST_SECONDS_MAX: u32 = 30 * 86_400;
 /// A certificate, CRL or CSR that a quorum request carries, in bytes.
 pub const REQUEST_CONTENT_BYTES_MAX: usize = 64 * 1024;
 /// Each text of a gateway's caller. The HSM cuts a longer one.
 pub const CALLER_TEXT_BYTES_MAX: usize = 512;
-/// Quorum tokens of a cluster.
-pub const QUORUM_TOKENS_MAX: usize = 1024;
-/// Trust anchors of client certificates.
-pub const TRUST_ANCHORS_MAX: usize = 2;
 /// One such anchor with its chain, PEM, in bytes (AWS: 6,980).
 pub const TRUST_ANCHOR_BYTES_MAX: usize = 6_980;
-
 /// Session objects that one request may name as destroyed.
 pub const DEFERRED_DESTRUCTIONS_MAX: usize = 64;
 /// A token for a login, in bytes.
 pub const LOGIN_TOKEN_BYTES_MAX: usize = 16 * 1024;
 /// A file with an issuer's keys, in bytes.
 pub const ISSUER_KEYS_BYTES_MAX: usize = 256 * 1024;
+/// An HSM closes a program's connection that was idle for this long, unless it is the program's last.
+pub const SPARE_CONNECTION_MS_MAX: u64 = 60_000;
+/// The copies of its session objects that a client keeps. An object that does not fit is lost with its HSM.
+pub const SESSION_OBJECT_COPIES_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -1,0 +1,310 @@
+//! Divides an HSM's connections among users, and among the addresses of those without a login.
+//!
+//! Logged-in connections never take the last places, so a newcomer can always begin. When a holder may not grow, idle
+//! connections are closed first, the largest holder's before others. A client's last connection stays, because it keeps
+//! the login and the session objects alive. Every released client reconnects when it finds an idle connection closed.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock, Mutex};
+use std::time::Instant;
+
+use strongroom_engine::ConnectionHolder;
+use strongroom_vault::{ClientId, Role, UserId};
+use strongroom_wire::limits::{CONNECTIONS_MAX, SPARE_CONNECTION_MS_MAX};
+use strongroom_wire::usage::{Holder, KEPT_FOR_ADMINS, Resource, ResourceUsage, Share};
+
+use super::Shares;
+use crate::lock;
+use crate::net::link::Socket;
+
+/// Connections beyond the limit that stay until they have heard why they are refused.
+pub(crate) const REFUSED_MAX: usize = 64;
+/// Those of one address.
+const REFUSED_PER_ADDRESS_MAX: u64 = 16;
+/// After this idle time a connection may be closed for another. A client checks one that was idle for 2 s.
+const IDLE_MS: u64 = 3_000;
+/// In place of an idle time: a request is running.
+const BUSY: u64 = u64::MAX;
+/// In place of an idle time: it was closed for another.
+const CLOSED: u64 = u64::MAX - 1;
+
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+fn ms_since_start(now: Instant) -> u64 {
+    let elapsed = now.saturating_duration_since(*START);
+    elapsed.as_secs() * 1000 + u64::from(elapsed.subsec_millis())
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum HolderId {
+    User(UserId),
+    Address(IpAddr),
+    Refused(IpAddr),
+}
+
+struct Activity {
+    socket: Arc<Socket>,
+    /// Or [`BUSY`] or [`CLOSED`].
+    idle_since_ms: AtomicU64,
+}
+
+struct TableEntry {
+    activity: Arc<Activity>,
+    holder: HolderId,
+    /// As in [`ConnectionHolder`].
+    client: Option<ClientId>,
+}
+
+/// The connections to port 2223.
+#[derive(Default)]
+pub(super) struct ConnectionTable(Mutex<TableState>);
+
+#[derive(Default)]
+struct TableState {
+    entries: HashMap<u64, TableEntry>,
+    counts: HashMap<HolderId, u64>,
+    next: u64,
+    refusals: u64,
+}
+
+impl TableState {
+    fn insert(&mut self, id: u64, entry: TableEntry) {
+        self.remove(id);
+        *self.counts.entry(entry.holder).or_default() += 1;
+        self.entries.insert(id, entry);
+    }
+
+    fn remove(&mut self, id: u64) -> Option<TableEntry> {
+        let entry = self.entries.remove(&id)?;
+        if *self.counts.entry(entry.holder).and_modify(|count| *count -= 1).or_default() == 0 {
+            self.counts.remove(&entry.holder);
+        }
+        Some(entry)
+    }
+
+    fn held(&self, holder: HolderId) -> u64 {
+        self.counts.get(&holder).copied().unwrap_or(0)
+    }
+
+    fn total(&self, counts: impl Fn(&HolderId) -> bool) -> u64 {
+        self.counts.iter().filter(|(holder, _)| counts(holder)).map(|(_, count)| count).sum()
+    }
+
+    /// Closes idle connections until `holder` may have one more.
+    ///
+    /// # Errors
+    /// Its share, if that is not enough.
+    fn make_room(&mut self, holder: HolderId, terms: Share, now_ms: u64) -> Result<(), Share> {
+        let is_user = |it: &HolderId| matches!(it, HolderId::User(_));
+        let competes = |it: &HolderId| {
+            is_user(it) || (!is_user(&holder) && matches!(it, HolderId::Address(_)))
+        };
+        loop {
+            let share = Share { used: self.total(competes), held: self.held(holder), ..terms };
+            if share.allows(1) {
+                return Ok(());
+            }
+            let may_close = |other: HolderId, idle_ms| match other {
+                _ if share.exceeds_cap(1) => other == holder && idle_ms >= IDLE_MS,
+                // Strangers have no right to rest, or a flood from one address would shut out all others.
+                HolderId::Address(_) if self.held(other) > share.held + 1 => competes(&other),
+                _ => competes(&other) && idle_ms >= IDLE_MS,
+            };
+            let spare =
+                self.spare(now_ms).into_iter().filter(|(_, it, idle_ms)| may_close(*it, *idle_ms));
+            let chosen =
+                spare.max_by_key(|(id, it, idle_ms)| (self.held(*it), *idle_ms, Reverse(*id)));
+            let Some((id, _, idle_ms)) = chosen else {
+                self.refusals += 1;
+                return Err(share);
+            };
+            self.close(id, now_ms - idle_ms);
+        }
+    }
+
+    /// The connections without a running request that are not their client's last, each with its idle time.
+    fn spare(&self, now_ms: u64) -> Vec<(u64, HolderId, u64)> {
+        let mut of_clients = HashMap::<_, u32>::new();
+        self.entries
+            .values()
+            .for_each(|it| *of_clients.entry((it.client, it.holder)).or_default() += 1);
+        let spare = self
+            .entries
+            .iter()
+            .filter(|(_, it)| it.client.is_none() || of_clients[&(it.client, it.holder)] > 1);
+        let idle = |(id, it): (&u64, &TableEntry)| {
+            Some((
+                *id,
+                it.holder,
+                now_ms.checked_sub(it.activity.idle_since_ms.load(Ordering::Relaxed))?,
+            ))
+        };
+        spare.filter_map(idle).collect()
+    }
+
+    /// Closes a connection, unless it has had a request since.
+    fn close(&mut self, id: u64, idle_since_ms: u64) {
+        let Some(TableEntry { activity, .. }) = self.entries.get(&id) else { return };
+        if activity
+            .idle_since_ms
+            .compare_exchange(idle_since_ms, CLOSED, Ordering::Relaxed, Ordering::Relaxed)
+            .is_ok()
+        {
+            activity.socket.stop_reading();
+            self.remove(id);
+        }
+    }
+
+    fn close_spare(&mut self, now_ms: u64) {
+        // The others time out by themselves.
+        let is_due = |holder: &HolderId, idle_ms| {
+            matches!(holder, HolderId::User(_)) && idle_ms >= SPARE_CONNECTION_MS_MAX
+        };
+        let mut kept = HashMap::<_, u32>::new();
+        self.entries.values().for_each(|it| *kept.entry((it.client, it.holder)).or_default() += 1);
+        for (id, holder, idle_ms) in self.spare(now_ms).into_iter().filter(|it| is_due(&it.1, it.2))
+        {
+            let left = kept.entry((self.entries[&id].client, holder)).or_default();
+            if *left > 1 {
+                *left -= 1;
+                self.close(id, now_ms - idle_ms);
+            }
+        }
+    }
+}
+
+fn terms() -> Share {
+    Share::new(Resource::Connections, 0, CONNECTIONS_MAX as u64)
+}
+
+impl ConnectionTable {
+    /// Closes the connections that programs have not needed for a long time, such as those of threads that have ended.
+    pub(super) fn close_spare(&self) {
+        lock(&self.0).close_spare(ms_since_start(Instant::now()));
+    }
+
+    /// The use of connections, what each user holds, and what each address holds.
+    pub(super) fn usage(&self) -> (ResourceUsage, BTreeMap<UserId, u64>, Vec<Holder>) {
+        let state = lock(&self.0);
+        let (mut users, mut addresses) = (BTreeMap::new(), Vec::new());
+        for (holder, &held) in &state.counts {
+            match holder {
+                HolderId::User(user) => drop(users.insert(*user, held)),
+                HolderId::Address(it) => {
+                    addresses.push(Holder { name: address_name(*it), held, cap_percent: None })
+                }
+                HolderId::Refused(_) => {}
+            }
+        }
+        let used = state.total(|it| !matches!(it, HolderId::Refused(_)));
+        let usage = ResourceUsage::new(Resource::Connections, used, CONNECTIONS_MAX as u64);
+        (ResourceUsage { refusals: state.refusals, ..usage }, users, addresses)
+    }
+}
+
+fn address_name(address: IpAddr) -> String {
+    format!("{address} without a login")
+}
+
+/// One connection's place, until it is dropped.
+pub(crate) struct ConnectionSlot {
+    pub(crate) shares: Arc<Shares>,
+    id: u64,
+    activity: Arc<Activity>,
+    address: IpAddr,
+    holder: ConnectionHolder,
+    /// Set if the connection may only hear this.
+    pub(crate) refusal: Option<String>,
+}
+
+impl ConnectionSlot {
+    /// The place of a new connection; `None` if there is not even one to refuse it.
+    pub(crate) fn open(
+        shares: &Arc<Shares>,
+        socket: &Arc<Socket>,
+        address: IpAddr,
+    ) -> Option<Self> {
+        let (mut state, now_ms) = (lock(&shares.connections.0), ms_since_start(Instant::now()));
+        let refused = state.make_room(HolderId::Address(address), terms(), now_ms).err();
+        let holder =
+            if refused.is_some() { HolderId::Refused(address) } else { HolderId::Address(address) };
+        let all_refused = state.total(|it| matches!(it, HolderId::Refused(_)));
+        if refused.is_some()
+            && (all_refused >= REFUSED_MAX as u64 || state.held(holder) >= REFUSED_PER_ADDRESS_MAX)
+        {
+            return None;
+        }
+        let activity =
+            Arc::new(Activity { socket: Arc::clone(socket), idle_since_ms: now_ms.into() });
+        let id = state.next;
+        state.next += 1;
+        state.insert(id, TableEntry { activity: Arc::clone(&activity), holder, client: None });
+        let refusal = refused.map(|share| share.refusal(&address_name(address), 1));
+        Some(Self {
+            shares: Arc::clone(shares),
+            id,
+            activity,
+            address,
+            holder: ConnectionHolder::default(),
+            refusal,
+        })
+    }
+
+    /// Marks a request as running. `false` if the connection was closed for another, and must not run it.
+    pub(crate) fn begin_request(&self) -> bool {
+        self.activity.idle_since_ms.swap(BUSY, Ordering::Relaxed) != CLOSED
+    }
+
+    pub(crate) fn end_request(&self, now: Instant) {
+        self.activity.idle_since_ms.store(ms_since_start(now), Ordering::Relaxed);
+    }
+
+    /// The user that it counts for; 0 without a login.
+    pub(crate) fn user(&self) -> UserId {
+        self.holder.user.map_or(UserId(0), |(user, _)| user)
+    }
+
+    /// Counts the connection for this holder from now on. Call it while a request runs.
+    ///
+    /// # Errors
+    /// The message for a user who may not have another connection.
+    pub(crate) fn assign(
+        &mut self,
+        holder: ConnectionHolder,
+        name_and_cap: impl FnOnce(UserId) -> (String, Option<u32>),
+    ) -> Result<(), String> {
+        if holder == self.holder {
+            return Ok(());
+        }
+        let new_user = holder.user.filter(|_| holder.user != self.holder.user);
+        let new_user = new_user.map(|(user, role)| (user, role, name_and_cap(user)));
+        let mut state = lock(&self.shares.connections.0);
+        if let Some((user, role, (name, cap_percent))) = new_user {
+            let kept = if role == Role::Admin { KEPT_FOR_ADMINS / 2 } else { KEPT_FOR_ADMINS };
+            let terms = Share { kept, cap_percent, ..terms() };
+            state
+                .make_room(HolderId::User(user), terms, ms_since_start(Instant::now()))
+                .map_err(|it| it.refusal(&name, 1))?;
+        }
+        let id =
+            holder.user.map_or(HolderId::Address(self.address), |(user, _)| HolderId::User(user));
+        state.insert(
+            self.id,
+            TableEntry { activity: Arc::clone(&self.activity), holder: id, client: holder.client },
+        );
+        self.holder = holder;
+        Ok(())
+    }
+}
+
+impl Drop for ConnectionSlot {
+    fn drop(&mut self) {
+        lock(&self.shares.connections.0).remove(self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests;
