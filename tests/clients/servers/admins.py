@@ -53,8 +53,8 @@ def run_approved(line, name="admin", keys=("admin", "ada")):
 
 
 @contextmanager
-def waiting(*arguments, env):
-    """Yields the number of the request that a `strongroom` command waits for. The command must then succeed."""
+def waiting(*arguments, env, interrupt=False):
+    """Yields the number of the request that a `strongroom` command waits for. The command must then succeed, unless it is interrupted."""
     log = Path("waiting.log")
     with log.open("w") as output, subprocess.Popen([STRONGROOM, *arguments, "--request", "test"], env=env, stdout=output, stderr=output) as process:
         try:
@@ -62,7 +62,7 @@ def waiting(*arguments, env):
             found = re.search(r"request (\d+) needs", log.read_text())
             assert found, log.read_text()
             yield int(found[1])
-            assert process.wait(60) == 0, log.read_text()
+            assert interrupt or process.wait(60) == 0, log.read_text()
         finally:
             process.kill()
 

@@ -66,9 +66,11 @@ with case("rescue_restores_the_settings_of_a_live_key"):
     assert "gets the settings from the backup: pay" in strongroom("backup", "compare", "good.backup", "--dir", "prod")
     rescue = ["backup", "rescue", "good.backup", "--label", "pay", "--dir", "prod", *KIT, "--yes"]
     assert "--restore-settings" in strongroom(*rescue)
-    with waiting(*rescue, "--restore-settings", env=AS_ADMIN) as number:
-        shown = approve(number, ["admin", "bob", "dana2"])
-        assert "modifiable=true" in shown and "gets no policy" in shown, shown
+    with waiting(*rescue, "--restore-settings", env=AS_ADMIN, interrupt=True) as number:
+        assert "NOT checked" not in json.dumps(cli(f"quorum request show {number}"))
+    shown = approve(number, ["admin", "bob", "dana2"])
+    assert "modifiable=true" in shown and "gets no policy" in shown, shown
+    strongroom(*rescue, "--restore-settings", "--request", "test", env=AS_ADMIN)
     [key] = cli(f"key list {PAY} --verbose", "crypto_user")["matched_keys"]
     assert key["attributes"]["modifiable"] and "policy" not in json.dumps(key), key
 

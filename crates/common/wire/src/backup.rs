@@ -250,7 +250,7 @@ pub struct KeySearch {
     /// Asks for [`FoundKeys::parcel`] and [`FoundKey::records`] too. Only the owner may.
     #[prost(bool, tag = "3")]
     pub is_rescue: bool,
-    /// The rescue also restores the settings of live keys.
+    /// The parcel has the settings of live keys, in place of the missing keys. Those would get the present settings.
     #[prost(bool, tag = "4")]
     pub restores_settings: bool,
     /// Where the reply begins. With it, a reply that would be too long ends early; without it, that is refused.

@@ -204,7 +204,7 @@ fn rescue_from(
                 "--restore-settings gives it the backup's"
             };
             print(format_args!(
-                "    its usages, policy, modifiable or destroyable have changed since: {outcome}"
+                "    its usages, dates, mechanisms, networks, modifiable or destroyable have changed since: {outcome}. Limits on uses stay"
             ));
         }
         if key.presence() == KeyPresence::Live && key.label.starts_with(b"kms:") {
@@ -240,15 +240,31 @@ fn rescue_from(
             }
             None => "Restore these keys' settings?",
         })?;
-        let read_part =
-            |from| key_search::search_part(&session.dir, Some(&session.kit), file, &wanted, from);
-        let first = if found.is_parcel_withheld {
+        if found.is_parcel_withheld {
             key_search::record_ordinary_server(session)?;
-            read_part(SearchPosition::default())?
-        } else {
-            FoundKeys { parcel: found.parcel, next: found.next, ..FoundKeys::default() }
-        };
-        insert_parts(&mut admin, options, first, read_part)?;
+        }
+        let mut shown = (!found.is_parcel_withheld).then(|| FoundKeys {
+            parcel: found.parcel,
+            next: found.next,
+            ..FoundKeys::default()
+        });
+        // Settings come first, because a missing version gets those that its key has then.
+        let steps = [
+            (true, options.restore_settings),
+            (false, with(KeyPresence::Missing).next().is_some()),
+        ];
+        let mut inserted = 0;
+        for (restores_settings, _) in steps.into_iter().filter(|(_, is_due)| *is_due) {
+            let wanted = KeySearch { restores_settings, ..wanted.clone() };
+            let read_part = |from| {
+                key_search::search_part(&session.dir, Some(&session.kit), file, &wanted, from)
+            };
+            let done = insert_parts(&mut admin, options, shown.take(), read_part, &mut inserted);
+            done.map_err(|error| match inserted {
+                0 => error,
+                _ => usage!("{error}. The rescue is done up to its part {inserted}: repeat this command for the rest"),
+            })?;
+        }
         json_output::set(json!({ "rescued": true }));
         for key in with(KeyPresence::Missing) {
             let moved = (key.present_handle != key.handle)
@@ -273,31 +289,26 @@ fn rescue_from(
 fn insert_parts(
     admin: &mut AdminLogin,
     options: &RescueOptions,
-    mut part: FoundKeys,
+    first: Option<FoundKeys>,
     read_part: impl Fn(SearchPosition) -> Result<FoundKeys>,
+    inserted: &mut u32,
 ) -> Result {
     let approval = options.approval.as_deref().filter(|_| admin.approvals_required() > 1);
-    let mut inserted = 0;
-    let unfinished = |inserted, error: String| match inserted {
-        0 => Error::Usage(error),
-        _ => usage!(
-            "{error}. The first {inserted} parts are rescued: repeat this command for the rest"
-        ),
-    };
+    let mut part = first.map_or_else(|| read_part(SearchPosition::default()), Ok)?;
     loop {
         if !part.parcel.is_empty() {
-            if inserted > 0 || part.next.is_some() {
-                print(format_args!("rescuing part {}", inserted + 1));
+            if *inserted > 0 || part.next.is_some() {
+                print(format_args!("rescuing part {}", *inserted + 1));
             }
             match options.request.clone() {
                 Some(reason) => admin.insert_on_request(part.parcel, reason),
                 None => admin.insert(part.parcel, approval),
             }
-            .map_err(|error| unfinished(inserted, error))?;
-            inserted += 1;
+            .map_err(Error::Usage)?;
+            *inserted += 1;
         }
         let Some(next) = part.next else { return Ok(()) };
-        part = read_part(next).map_err(|error| unfinished(inserted, error.to_string()))?;
+        part = read_part(next)?;
     }
 }
 

@@ -119,7 +119,9 @@ fn set_attribute(
     if matches!(kind, CKA_LABEL | CKA_ID | CKA_TRUSTED) {
         return Ok(data);
     }
-    let left_out = WholeKey::of(session, handle).versions_where(|version| {
+    let key = WholeKey::of(session, handle);
+    key.warn_of_deleted_newest("it keeps its attributes");
+    let left_out = key.versions_where(|version| {
         Ok(session.read(version, vec![kind])?.value(kind) != Some(&value))
     })?;
     Ok(report_left_out(
@@ -167,7 +169,11 @@ fn change_share(
         role: args.user.role.wire().into(),
         ..request
     })?;
-    WholeKey::of(session, handle).versions_where(|handle| {
+    let key = WholeKey::of(session, handle);
+    if !share {
+        key.warn_of_deleted_newest("it keeps its shares");
+    }
+    key.versions_where(|handle| {
         let access = session.backend.key_info(KeyInfo { handle })?.access.unwrap_or_default();
         Ok(access.shared_users.iter().any(|it| it.eq_ignore_ascii_case(user)) != share)
     })

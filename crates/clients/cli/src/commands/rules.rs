@@ -37,10 +37,13 @@ pub(super) fn set_policy(session: &mut Session, args: &PolicyArgs) -> Result<Val
     let handle = set(session, &args.filter, change)?;
     let (key, data) =
         (WholeKey::of(session, handle), json!({ "message": "Key policy set successfully" }));
+    key.warn_of_deleted_newest("its policy still binds all versions");
     let consequence = match (key.binds_all_versions(), is_of_version) {
         (true, false) => return Ok(data),
         (true, true) => "--max-uses, --max-rate and --expires apply to one version",
-        (false, _) => "only a policy for the newest version binds all, from cluster level 5 on",
+        (false, _) => {
+            "only a policy for the newest version binds all, from cluster level 5 on, and no older one can lift it"
+        }
     };
     Ok(report_left_out(data, &key.other_versions(), consequence))
 }

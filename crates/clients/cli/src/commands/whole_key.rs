@@ -37,6 +37,15 @@ impl WholeKey {
         self.reply.binds_all_versions
     }
 
+    /// Warns that a change has left out the newest version, which is deleted.
+    pub(super) fn warn_of_deleted_newest(&self, consequence: &str) {
+        if let version @ 1.. = self.reply.deleted_newest_version {
+            eprintln!(
+                "warning: this left out the deleted version {version}, the key's newest: {consequence}. Undelete it and change it, or have it purged"
+            );
+        }
+    }
+
     /// The other versions of the named object.
     pub(super) fn other_versions(&self) -> Vec<KeyPart> {
         let own = self.reply.parts.iter().find(|it| it.handle == self.handle);

@@ -22,6 +22,9 @@ pub struct KeyPartsReply {
     /// Whether a right that is taken from this version is taken from all.
     #[prost(bool, tag = "3")]
     pub binds_all_versions: bool,
+    /// The number of the key's newest version if that is deleted, and so still binds the others; else 0.
+    #[prost(uint32, tag = "9")]
+    pub deleted_newest_version: u32,
 }
 
 /// A version, a public half or a certificate.

@@ -383,6 +383,9 @@ impl Connection {
         let (scope, cluster_id) =
             self.read_state(|state| (ParcelScope::of(state), state.cluster_id().to_owned()));
         let (domain, body) = (scope.domain, self.engine.masking.unpack(scope, &request.masked)?);
+        if let Some(rescue) = &body.rescue {
+            self.bind_rescue(rescue);
+        }
         let age_ms = (self.engine.clock)().abs_diff(body.time_ms);
         let is_old = age_ms > if body.rescue.is_some() { RESCUE_AGE_MS_MAX } else { AGE_MS_MAX };
         // A request for it was filed while it was new, and has an expiry of its own.

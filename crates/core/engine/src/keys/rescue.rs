@@ -75,6 +75,15 @@ impl Engine {
 }
 
 impl Connection {
+    /// Each run of a rescue seals a new parcel. Its request must outlive an interrupted one.
+    pub(super) fn bind_rescue(&mut self, RescueBody { set, settings, .. }: &RescueBody) {
+        // An older HSM would not find such a request.
+        let is_known = self.read_state(|state| state.level()) >= HAS_DUAL_CONTROL;
+        if let Some(requested) = self.request.requested.as_mut().filter(|_| is_known) {
+            requested.bind_content([&(set.len() as u64).to_be_bytes()[..], set, settings].concat());
+        }
+    }
+
     pub(super) fn insert_rescued(
         &mut self,
         domain: &[u8; 16],

@@ -48,6 +48,7 @@ impl Connection {
                     .map(part)
                     .collect(),
                 ambiguous: ambiguous.take(LISTED_PARTS_MAX).map(|it| it.handle.0).collect(),
+                deleted_newest_version: state.deleted_newest_version(object.handle).unwrap_or(0),
                 binds_all_versions: state.level() >= LINKS_KEY_PARTS
                     && state.is_latest_version(object.handle),
             }))

@@ -81,6 +81,12 @@ impl BoundArguments {
         Ok(Self { action, user, handles, password, input, shown, hides_parameter, encoded })
     }
 
+    /// Binds this content in place of the operation's input, which is different in each run.
+    pub(super) fn bind_content(&mut self, content: Vec<u8>) {
+        (self.encoded, self.input) =
+            (Wiped::from([self.shown.to_payload(), content].concat()), None);
+    }
+
     /// A password does not count: a fast hash of it would allow guesses.
     pub(super) fn hash(&self, salt: &[u8; 16], keys: &[VisibleObject]) -> [u8; 32] {
         let mut hasher = Hasher::new(Hash::Sha256);

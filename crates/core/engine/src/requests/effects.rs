@@ -55,13 +55,16 @@ pub(super) fn describe(
             words(change, keys.as_deref())
         };
         lines = Vec::from_iter(groups.iter().map(line));
+        lines.extend(rescued.records.iter().filter(|it| !it.is_rescue_marker()).map(|it| {
+            format!(
+                "it brings back the record {:?} as it was, with any policy or grant in it",
+                it.name
+            )
+        }));
         if lines.iter().map(String::len).sum::<usize>() <= LINES_BYTES_MAX {
             break;
         }
     }
-    lines.extend(rescued.records.iter().map(|it| {
-        format!("it brings back the record {:?} as it was, with any policy or grant in it", it.name)
-    }));
     let mut bytes = 0;
     let fitting = lines.iter().take_while(|it| {
         bytes += it.len();
@@ -166,7 +169,7 @@ fn words(change: &Change, keys: Option<&str>) -> String {
             if *is_protected {
                 ""
             } else {
-                ". It is DESTROYED earlier if its owner has 10,000 other deleted keys"
+                ". It is DESTROYED earlier if its owner has 10,000 other deleted keys, or 32 MiB of them"
             }
         ),
         Change::Destroyed => {

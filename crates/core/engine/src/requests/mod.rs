@@ -45,6 +45,11 @@ impl RequestedOperation {
         self.later_quorums.insert(scope);
     }
 
+    /// Binds the request to what a sealed input holds, so that a new run with the same content finds it.
+    pub(crate) fn bind_content(&mut self, content: Vec<u8>) {
+        self.arguments.bind_content(content);
+    }
+
     /// Tells approvers about an argument that they can't read.
     pub(crate) fn add_detail(&mut self, detail: String) {
         self.details.push(detail);

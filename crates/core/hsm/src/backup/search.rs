@@ -68,7 +68,11 @@ pub(super) fn search(
         settings.extend(item.settings.into_iter().filter(|_| restores_settings));
     }
     let has_missing = missing != ObjectSet::default();
-    if (has_missing || !settings.is_empty()) && found.encoded_len() <= bytes_max {
+    if restores_settings {
+        missing = ObjectSet::default();
+    }
+    if (missing != ObjectSet::default() || !settings.is_empty()) && found.encoded_len() <= bytes_max
+    {
         let wanted = HashSet::<_>::from_iter(missing.objects.iter().map(|it| it.object.id));
         let mut blobs = HashMap::new();
         backup.read_bodies(|id, blob| {

@@ -13,8 +13,8 @@ use crate::rules::Rules;
 use crate::state::is_public_part;
 use crate::whole_key::KeyCommand;
 use crate::{
-    AttributeFlags, Command, CompleteObject, Handle, KeyPermissions, Object, ObjectMetadata,
-    Principal, Refusal, Role, State, User, UserId,
+    AttributeFlags, Command, CompleteObject, Handle, KeyPermissions, NewObject, Object,
+    ObjectMetadata, Principal, Refusal, Role, State, User, UserId,
 };
 
 type Rights = BTreeSet<(String, Right)>;
@@ -57,7 +57,8 @@ impl State {
         }
         let id = request.id;
         Err(prohibited(format!(
-            "request {id} would now have other effects than its approvers see: run `quorum request cancel {id}`, and ask again"
+            "request {id} would now have other effects than its approvers see: run `quorum request cancel {id}`, and ask again. \
+             If a user who is to be deleted keeps changing them, set a new password for that user first"
         )))
     }
 }
@@ -174,15 +175,46 @@ impl EffectList<'_> {
                 for mut arrival in set.objects.iter().cloned() {
                     state.admit(&mut arrival);
                     self.add_return(&arrival);
+                    // Its owner may have made it unextractable after the backup.
+                    if arrival.object.meta.flags.contains(AttributeFlags::EXTRACTABLE)
+                        && !is_public_part(&arrival.object)
+                    {
+                        let (set, cleared) = (AttributeFlags::EXTRACTABLE, AttributeFlags(0));
+                        self.add(arrival.object.handle, Change::Attributes { set, cleared });
+                    }
                 }
                 for (old, new) in state.plan_settings(settings)? {
                     self.add_settings(&old, &new);
                 }
             }
-            LifecycleCommand::InsertVersions { versions, .. } => {
-                versions.iter().for_each(|(object, access, rules)| {
-                    self.add_arrival(Handle(0), object.owner, access, rules)
-                });
+            LifecycleCommand::InsertVersions { existing, versions } => {
+                for (new, access, rules) in versions {
+                    let NewObject { id, owner, .. } = *new;
+                    let object = Object {
+                        handle: Handle(0),
+                        id,
+                        created_ms: 0,
+                        link: None,
+                        owner,
+                        version: 0,
+                        meta: new.meta.clone(),
+                    };
+                    let mut arrival = CompleteObject {
+                        object,
+                        access: access.clone(),
+                        rules: rules.clone(),
+                        ledger: None,
+                    };
+                    if let Some((key, _)) = existing {
+                        arrival
+                            .rules
+                            .version
+                            .iter_mut()
+                            .for_each(|it| it.first = state.first_version(*key));
+                        state.admit(&mut arrival);
+                    }
+                    self.add_arrival(Handle(0), owner, &arrival.access, &arrival.rules);
+                }
             }
             LifecycleCommand::SetDeletionPolicy { .. } | LifecycleCommand::Expire => {}
         }

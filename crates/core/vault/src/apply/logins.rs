@@ -31,7 +31,7 @@ impl State {
             return Err(Refusal::new(
                 CKR_PIN_LOCKED,
                 "the user is locked after too many failed logins: ask an admin (or the SO) to set a new password. \
-                 The cluster's owner can unlock an admin with `strongroom unlock`",
+                 The cluster's owner can unlock an admin with `strongroom unlock`, and its own signing key with `cloudhsm-cli user unlock`",
             ));
         }
         // SoftHSM2 only remembers that the last attempt failed, and never locks.

@@ -250,6 +250,15 @@ impl State {
         self.stored_complete(self.stored_versions(first).max_by_key(rank)?)
     }
 
+    /// The number of a key's newest version, if that is deleted.
+    #[must_use]
+    pub fn deleted_newest_version(&self, key: Handle) -> Option<u32> {
+        let latest = self
+            .latest_version(self.first_version(key))
+            .filter(|_| self.level() >= LINKS_KEY_PARTS)?;
+        self.deleted.object(latest.object.handle).map(CompleteObject::version_number)
+    }
+
     /// Notes in a key's remaining parts that one is destroyed, with all that was known of its uses.
     pub(super) fn note_destroyed_part(&mut self, key: Handle, deleted_ms: u64) {
         if let Some(main) = self.main_part(key).filter(|_| self.level() >= LINKS_KEY_PARTS) {
