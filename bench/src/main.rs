@@ -18,6 +18,7 @@ mod kms;
 mod measure;
 mod mechanisms;
 mod module;
+mod neighbours;
 mod network;
 mod objects;
 mod padding;

@@ -109,6 +109,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let programs = if wanted("programs") { crate::programs::run()? } else { Value::Null };
     let tokens = if wanted("tokens") { crate::tokens::run()? } else { Value::Null };
     let contention = if wanted("contention") { crate::contention::run()? } else { Value::Null };
+    let neighbours = if wanted("neighbours") { crate::neighbours::run()? } else { Value::Null };
     let wallet_memory =
         if wanted("wallet-memory") { crate::wallets::memory_growth()? } else { Value::Null };
     let network =
@@ -123,7 +124,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
         "kms": kms, "kmip": kmip,
         "objects": objects, "mechanisms": mechanisms, "audit": audit, "jce": jce,
         "tls": tls, "programs": programs, "contention": contention, "wallet_memory": wallet_memory,
-        "tokens": tokens, "network": network, "token_directory": token_directory,
+        "neighbours": neighbours, "tokens": tokens, "network": network, "token_directory": token_directory,
     });
     std::fs::write(&path, format!("{all:#}\n")).map_err(|e| format!("{}: {e}", path.display()))?;
     println!("\nevery round: {}", path.display());

@@ -122,6 +122,42 @@ groups:
           cure: 'Free space or enlarge the disk. On a full disk the HSM takes no part in changes.'
           runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#disk-full'
 
+      - alert: StrongroomLimitNear
+        expr: >-
+          strongroom_hsm_limit_used{resource!~"processor|slow-operations"} / strongroom_hsm_limit_max >= 0.8
+          or strongroom_gateway_connections / strongroom_gateway_connections_max >= 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A resource that users share is 80 % full on {{ $labels.instance }}.'
+          cure: 'Run `strongroom status`, which names the largest holders. Have them free some, or cap one.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#limit-near'
+
+      - alert: StrongroomRequestsFailing
+        expr: >-
+          rate(strongroom_hsm_request_errors_total[5m]) / rate(strongroom_hsm_requests_total[5m]) > 0.1
+          and rate(strongroom_hsm_request_errors_total[5m]) > 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'More than a tenth of the requests to {{ $labels.hsm_id }} fail.'
+          cure: 'Run `strongroom status`, and `strongroom audit query --refused`.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#requests-failing'
+
+      - alert: StrongroomRequestsSlow
+        expr: >-
+          rate(strongroom_hsm_request_duration_seconds_sum[5m]) / rate(strongroom_hsm_request_duration_seconds_count[5m]) > 0.1
+          and rate(strongroom_hsm_request_duration_seconds_count[5m]) > 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Requests to {{ $labels.hsm_id }} take more than 100 ms on average.'
+          cure: 'Run `strongroom status`, which names a slow disk and the users who keep others waiting.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#requests-slow'
+
       - alert: StrongroomDiskSlow
         expr: strongroom_hsm_disk_write_seconds >= 0.05
         for: 15m

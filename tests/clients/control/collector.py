@@ -18,9 +18,10 @@ for hsm in told.resource_metrics:
     ids = {each.key: each.value.string_value for each in hsm.resource.attributes}
     for metric in hsm.scope_metrics[0].metrics:
         data = getattr(metric, metric.WhichOneof("data"))
-        point, = data.data_points
-        value = point.count if metric.HasField("histogram") else point.as_double
-        print(ids["hsm_id"], metric.name, metric.WhichOneof("data"), value)
+        assert len({str(point.attributes) for point in data.data_points}) == len(data.data_points), metric.name
+        for point in data.data_points:
+            value = point.count if metric.HasField("histogram") else point.as_double
+            print(ids["hsm_id"], metric.name, metric.WhichOneof("data"), value)
 """
 ANSWER = b'{"partialSuccess": {"rejectedDataPoints": "3", "errorMessage": "too old"}}'
 arrived = []

@@ -32,6 +32,14 @@ HEALTHY = {
     "strongroom_hsm_audit_log_bytes": "70+0",
     "strongroom_hsm_audit_log_bytes_max": "100+0",
     "strongroom_hsm_locked_users": "0+0",
+    "strongroom_hsm_limit_used": "79+0",
+    "strongroom_hsm_limit_max": "100+0",
+    "strongroom_gateway_connections": "79+0",
+    "strongroom_gateway_connections_max": "100+0",
+    "strongroom_hsm_requests_total": "0+6000",
+    "strongroom_hsm_request_errors_total": "0+60",
+    "strongroom_hsm_request_duration_seconds_count": "0+6000",
+    "strongroom_hsm_request_duration_seconds_sum": "0+6",
     "strongroom_hsm_certificate_expiry_timestamp_seconds": f"{32 * 86400}+0",
     "strongroom_server_claimed": "1+0",
     "strongroom_server_hsm_restarts_total": "9+0",
@@ -63,6 +71,10 @@ CASES = [
     ({"strongroom_hsm_disk_free_bytes": "9+0"}, "DiskAlmostFull", MINUTES),
     ({"strongroom_hsm_disk_write_seconds": "0.1+0"}, "DiskSlow", MINUTES),
     ({"strongroom_hsm_audit_log_bytes": "71+0"}, "AuditLogAlmostFull", MINUTES),
+    ({"strongroom_hsm_limit_used": "80+0"}, "LimitNear", MINUTES),
+    ({"strongroom_gateway_connections": "80+0"}, "LimitNear", MINUTES),
+    ({"strongroom_hsm_request_errors_total": "0+1200"}, "RequestsFailing", MINUTES),
+    ({"strongroom_hsm_request_duration_seconds_sum": "0+1200"}, "RequestsSlow", MINUTES),
     ({"strongroom_hsm_locked_users": "1+0"}, "UserLocked", 1),
     ({"strongroom_hsm_certificate_expiry_timestamp_seconds": f"{29 * 86400}+0"}, "CertificateExpiring", 120),
     ({"strongroom_server_claimed": "0+0"}, "ServerUnclaimed", MINUTES),
@@ -113,7 +125,7 @@ def rule_test(changes, alert, minutes, step):
 def check_rules():
     run("promtool", "check", "rules", str(RULES))
     names = re.findall(r"alert: Strongroom(\w+)", RULES.read_text())
-    assert sorted(names) == sorted(alert for _, alert, _ in CASES if alert), "each rule needs a case"
+    assert sorted(names) == sorted({alert for _, alert, _ in CASES if alert}), "each rule needs a case"
     assert RULES.read_text().count(" cure: ") == len(names), "each rule names its cure"
     # Cases of a whole day are evaluated once an hour, to save time.
     for step in (1, 60):

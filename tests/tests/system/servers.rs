@@ -2,7 +2,8 @@
 //! production.
 
 use strongroom_tests::{
-    Scratch, clock_library, conda, debian_file, full, moto_server, servers_scenario,
+    MountNamespace, Scratch, clock_library, compile, conda, debian_file, full, moto_server,
+    servers_scenario,
 };
 
 use crate::released::{RELEASES, released_program};
@@ -181,6 +182,25 @@ fn commands_name_a_childs_panic_and_its_log() {
 #[test]
 fn every_front_treats_a_key_as_one() {
     servers_scenario("whole_keys").passes();
+}
+
+#[test]
+fn one_user_cannot_stop_another() {
+    let scratch = Scratch::new("neighbour");
+    servers_scenario("neighbours").env("NEIGHBOUR", compile("neighbour", &scratch)).passes();
+}
+
+#[test]
+#[ignore = "needs root to mount: cargo xtask test --system"]
+fn one_user_cannot_fill_the_disk() {
+    let (_mounts, scratch) = (MountNamespace::enter(), Scratch::new("neighbour-disk"));
+    let neighbour = compile("neighbour", &scratch);
+    servers_scenario("neighbours").env("NEIGHBOUR", neighbour).env("SMALL_DISKS", "1").passes();
+}
+
+#[test]
+fn what_was_accepted_at_a_limit_comes_out_again() {
+    servers_scenario("way_back").passes();
 }
 
 #[test]

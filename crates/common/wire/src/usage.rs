@@ -10,6 +10,8 @@ use crate::limits::Quantity;
 
 /// A holder leaves free what it holds, divided by this.
 pub const RESERVE_DIVISOR: u64 = 32;
+/// One user may have nearly a million keys, as before there were shares.
+const OBJECTS_RESERVE_MAX: u64 = 512;
 /// The connections and the logins that are kept for admins, and for those who are about to log in.
 pub const KEPT_FOR_ADMINS: u64 = 64;
 /// From this part of a limit on, `status` has a problem.
@@ -136,7 +138,9 @@ impl Share {
     /// Whether the holder may take `more`.
     #[must_use]
     pub fn allows(&self, more: u64) -> bool {
-        let reserve = self.kept + (self.held + more) / RESERVE_DIVISOR;
+        let reserve_max =
+            if self.resource == Resource::TokenObjects { OBJECTS_RESERVE_MAX } else { u64::MAX };
+        let reserve = self.kept + reserve_max.min((self.held + more) / RESERVE_DIVISOR);
         !self.exceeds_cap(more) && self.used + more + reserve <= self.limit
     }
 

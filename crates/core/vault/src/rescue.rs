@@ -342,6 +342,10 @@ impl<'a> RescuePlanner<'a> {
         if let Some(handle) = object.and_then(|it| self.located.get(&it.id)) {
             return *handle;
         }
+        // A marker has borrowed the id of the next record to come back.
+        if self.present.user_records.get(old).is_some_and(UserRecord::is_rescue_marker) {
+            return old;
+        }
         if !(self.changed.contains_key(&old)
             || (self.backup.is_handle_taken(old) && self.present.is_handle_taken(old)))
         {

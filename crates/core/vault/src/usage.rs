@@ -7,8 +7,11 @@ use std::collections::BTreeMap;
 use strongroom_wire::usage::{KEPT_FOR_ADMINS, Resource, Share};
 
 use crate::lifecycle::LifecycleCommand;
-use crate::limits::{LOGINS_MAX, QUORUM_TOKENS_MAX, USER_RECORDS_BYTES_MAX};
-use crate::user_records::RecordTransaction;
+use crate::limits::{
+    LOGINS_MAX, QUORUM_TOKENS_MAX, STATE_CHANGE_BYTES_MAX, USER_RECORD_SPARE_BYTES,
+    USER_RECORDS_BYTES_MAX,
+};
+use crate::user_records::{RecordTransaction, RecordWrite};
 use crate::{Actor, Command, NewObject, ObjectMetadata, Role, State, User, UserId};
 
 /// About what an object with a small value takes on disk.
@@ -24,6 +27,8 @@ pub struct Growth {
     quorum_tokens: u64,
     /// About what it takes on disk, without the log.
     pub disk_bytes: u64,
+    /// It only adds a little to existing records, as a revocation does. So it is judged as if its user held nothing.
+    pub is_amendment: bool,
 }
 
 impl Growth {
@@ -91,23 +96,37 @@ impl State {
         Some((self.user(user?).filter(|it| it.role == Role::CryptoUser)?, growth))
     }
 
-    /// Only new records count, so that every key can still be disabled.
     fn record_growth(&self, owner: UserId, transaction: &RecordTransaction) -> Growth {
         let (_, mut growth) = Growth::of_objects(
             transaction.puts.iter().flat_map(|put| &put.add).map(|key| &key.object),
         );
-        let new = transaction
-            .puts
-            .iter()
-            .filter(|put| self.user_records.named(owner, &put.name).is_none());
-        growth.record_bytes = new.map(|put| put.content.weight_bytes(&put.name) as u64).sum();
+        let added = |put: &RecordWrite| {
+            let old = self
+                .user_records
+                .named(owner, &put.name)
+                .map(|it| it.content.weight_bytes(&it.name));
+            let added = put.content.weight_bytes(&put.name).saturating_sub(old.unwrap_or(0));
+            let only_disables =
+                old.is_some() && put.content.disabled && added <= STATE_CHANGE_BYTES_MAX;
+            if only_disables { 0 } else { added as u64 }
+        };
+        growth.record_bytes = transaction.puts.iter().map(added).sum();
         growth.disk_bytes += growth.record_bytes;
+        growth.is_amendment = growth.classes.is_empty()
+            && growth.record_bytes <= USER_RECORD_SPARE_BYTES as u64
+            && transaction
+                .puts
+                .iter()
+                .all(|put| self.user_records.named(owner, &put.name).is_some());
         growth
     }
 
     /// The first share that does not allow this growth, and the amount. `apply` refuses what is over a hard limit.
     #[must_use]
     pub fn exceeded_share(&self, user: &User, growth: &Growth) -> Option<(Share, u64)> {
+        if growth.is_amendment {
+            return None;
+        }
         // Admins hold no objects, so a cluster's only crypto user needs to leave none.
         let has_neighbours =
             || self.users().any(|it| it.role == Role::CryptoUser && it.id != user.id);

@@ -123,6 +123,14 @@ pub(crate) fn outages(server: &ServerSupervisor) -> Vec<(GatewayKind, Option<Str
     kinds.map(|kind| (kind, lock(&server.health).gateway_outage(kind))).collect()
 }
 
+/// What its gateways say of the limits that they are near.
+pub(crate) fn limit_messages(server: &ServerSupervisor) -> impl Iterator<Item = String> {
+    let running = outages(server).into_iter().filter(|(_, outage)| outage.is_none());
+    let files =
+        running.map(|(kind, _)| GatewayDirectory::limit_file(&dir(server, kind).process_lock()));
+    files.filter_map(|file| std::fs::read_to_string(file).ok()).filter(|it| !it.is_empty())
+}
+
 /// The caller holds the process's lock, so that an old process's answer never counts for a new one.
 fn ping(server: &ServerSupervisor, process: &mut SupervisedChild, kind: GatewayKind) {
     if process.is_running() {

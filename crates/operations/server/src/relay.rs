@@ -145,6 +145,7 @@ fn problems(server: &ServerSupervisor, claimed: &ClaimedServer) -> Vec<Problem> 
             found.push((ProblemKind::GatewayDown, outage));
         }
     }
+    found.extend(gateway::limit_messages(server).map(|it| (ProblemKind::LimitNear, it)));
     found.extend(lock(&server.backups).problems(&server.settings));
     let soon = calendar::now() + EXPIRY_WARNING_DAYS * calendar::DAY_SECONDS;
     if let Some(expires) = gateway::certificate_expiry(server).filter(|expires| *expires < soon) {

@@ -13,10 +13,12 @@ use strongroom_hsm::ParentLink;
 use strongroom_kit::callers::CallerRole;
 use strongroom_owner::gateways;
 use strongroom_provisioner::directory::{ClusterDir, OwnerDir, Region, read_file};
+use strongroom_provisioner::driver::GatewayDirectory;
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_region::gateway::LocalGateway;
 use strongroom_region::signals::catch_stop_signals;
+use strongroom_wire::health::ProblemKind;
 use zeroize::Zeroizing;
 
 use super::arguments::{KitOptions, Target};
@@ -156,8 +158,9 @@ impl GatewayProcess {
         let problems = strongroom_hsm::unlocked_memory(kind.title(), self.is_memory_locked)
             .into_iter()
             .collect();
-        let health =
-            HealthCheck::new(problems, own_region.map(|region| health_listener(region, kind)));
+        let listener = own_region.map(|region| health_listener(region, kind));
+        let listener = listener.or(options.process_lock.as_deref().map(limit_listener));
+        let health = HealthCheck::new(problems, listener);
         serve(gateway, health, Box::new(wait_for_stop)).map_err(Error::io("cannot serve"))?;
         tracing::info!("stopped");
         Ok(())
@@ -172,6 +175,18 @@ fn health_listener(cluster_dir: ClusterDir, kind: GatewayKind) -> HealthListener
             gateway.record_refused_password();
         }
         gateway.report(&health.problems);
+    })
+}
+
+/// Tells a server that its gateway is near a limit.
+fn limit_listener(process_lock: &std::path::Path) -> HealthListener {
+    let file = GatewayDirectory::limit_file(process_lock);
+    Box::new(move |health: &GatewayHealth| {
+        // The log has the problem too.
+        let _ = match health.problems.iter().find(|it| it.kind() == ProblemKind::LimitNear) {
+            Some(problem) => std::fs::write(&file, &problem.message),
+            None => std::fs::remove_file(&file),
+        };
     })
 }
 

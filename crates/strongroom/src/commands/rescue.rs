@@ -1,6 +1,7 @@
 //! `strongroom backup find` and `rescue`: single keys from the backups of a cluster of servers.
 
 use std::cell::Cell;
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -253,11 +254,16 @@ fn rescue_from(
             (true, options.restore_settings),
             (false, with(KeyPresence::Missing).next().is_some()),
         ];
-        let mut inserted = 0;
+        let (mut inserted, mut handles) = (0, HashMap::new());
         for (restores_settings, _) in steps.into_iter().filter(|(_, is_due)| *is_due) {
             let wanted = KeySearch { restores_settings, ..wanted.clone() };
             let read_part = |from| {
-                key_search::search_part(&session.dir, Some(&session.kit), file, &wanted, from)
+                let part =
+                    key_search::search_part(&session.dir, Some(&session.kit), file, &wanted, from)?;
+                // A key whose handle is taken gets another in each plan.
+                let moved = part.keys.iter().filter(|key| key.present_handle != key.handle);
+                handles.extend(moved.map(|key| (key.handle, key.present_handle)));
+                Ok(part)
             };
             let done = insert_parts(&mut admin, options, shown.take(), read_part, &mut inserted);
             done.map_err(|error| match inserted {
@@ -267,8 +273,9 @@ fn rescue_from(
         }
         json_output::set(json!({ "rescued": true }));
         for key in with(KeyPresence::Missing) {
-            let moved = (key.present_handle != key.handle)
-                .then(|| format!(", under the new handle {:#018x}", key.present_handle));
+            let handle = handles.get(&key.handle).copied().unwrap_or(key.present_handle);
+            let moved =
+                (handle != key.handle).then(|| format!(", under the new handle {handle:#018x}"));
             print(format_args!("rescued {}{}", describe(key), moved.unwrap_or_default()));
         }
         for key in found.keys.iter().filter(restores) {
@@ -290,7 +297,7 @@ fn insert_parts(
     admin: &mut AdminLogin,
     options: &RescueOptions,
     first: Option<FoundKeys>,
-    read_part: impl Fn(SearchPosition) -> Result<FoundKeys>,
+    mut read_part: impl FnMut(SearchPosition) -> Result<FoundKeys>,
     inserted: &mut u32,
 ) -> Result {
     let approval = options.approval.as_deref().filter(|_| admin.approvals_required() > 1);

@@ -69,6 +69,10 @@ impl History {
         };
         let binding = self.change_trust(admin, TrustChange::AddBinding(by_subject));
         self.change_trust(admin, TrustChange::DisablePassword(user));
+        self.change_trust(
+            admin,
+            TrustChange::SetCap(strongroom_vault::trust::UserCap { user, percent: 50 }),
+        );
         let verified =
             VerifiedBinding { binding, issuer_version: binding, time_ms: self.state.time_ms() };
         for (actor, adopted) in

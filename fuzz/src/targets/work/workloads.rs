@@ -58,6 +58,7 @@ pub(super) fn operations() -> Vec<Operation> {
             public_key: public_key(),
             signature: vec![1; 70],
         }),
+        Operation::SetUserCap(strongroom_wire::message::SetUserCap { user: user(), percent: 50 }),
         Operation::DisablePassword(DisablePassword { user: user(), role }),
         Operation::RemoveBinding(RemoveBinding { id: 1 }),
         Operation::RemoveIssuer(RemoveIssuer { name: "ci".into() }),

@@ -22,8 +22,8 @@ use crate::{
     },
     lock::try_lock,
     pkcs11::{
-        CKR_KEY_HANDLE_INVALID, CKR_OBJECT_HANDLE_INVALID, CKR_UNWRAPPING_KEY_HANDLE_INVALID,
-        CKR_USER_NOT_LOGGED_IN, CKR_WRAPPING_KEY_HANDLE_INVALID,
+        CKR_DEVICE_MEMORY, CKR_KEY_HANDLE_INVALID, CKR_OBJECT_HANDLE_INVALID,
+        CKR_UNWRAPPING_KEY_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN, CKR_WRAPPING_KEY_HANDLE_INVALID,
     },
     state::{
         login::{self, Login, LoginGeneration},
@@ -628,7 +628,13 @@ impl AttemptErrors {
             None => Error::Connection(lost.join("; ")),
         };
         let refused = |(status, message)| Error::Hsm { status, message };
-        match reason {
+        // An HSM that refuses many connections also closes some.
+        let is_full = matches!(self.refused, Some((CKR_DEVICE_MEMORY, _)));
+        match if is_full && reason == GiveUpReason::Unreachable {
+            GiveUpReason::Refused
+        } else {
+            reason
+        } {
             GiveUpReason::Refused => {
                 self.refused.map(refused).or(self.outdated).unwrap_or(unreachable)
             }

@@ -40,7 +40,7 @@ impl fmt::Display for Quantity {
         match *self {
             Self::Count(count @ ..1000) => write!(f, "{count}"),
             Self::Count(count) => write!(f, "{},{:03}", Self::Count(count / 1000), count % 1000),
-            Self::Bytes(bytes @ ..0x1_0000) => write!(f, "{} bytes", Self::Count(bytes)),
+            Self::Bytes(bytes @ ..4096) => write!(f, "{} bytes", Self::Count(bytes)),
             Self::Bytes(bytes @ ..0x10_0000) => write!(f, "{} KiB", Self::Count(bytes >> 10)),
             Self::Bytes(bytes) => write!(f, "{} MiB", Self::Count(bytes >> 20)),
             Self::Seconds(seconds) => write!(f, "{} days", seconds / 86_400),
@@ -92,9 +92,9 @@ limits! {
         ID_BYTES_MAX: usize = 1024, Bytes;
         /// The value of a data object or a certificate.
         OBJECT_VALUE_BYTES_MAX: usize = 1024 * 1024, Bytes;
-        /// Any other attribute that can be changed, such as `CKA_SUBJECT`.
+        /// Most other attributes, such as `CKA_SUBJECT`.
         META_VALUE_BYTES_MAX: usize = 4096, Bytes;
-        /// Any other attribute that cannot be changed.
+        /// Any attribute in a template but `CKA_VALUE`.
         ATTRIBUTE_VALUE_BYTES_MAX: usize = 64 * 1024, Bytes;
         /// Attributes in a template.
         TEMPLATE_ATTRIBUTES_MAX: usize = 128, Count;

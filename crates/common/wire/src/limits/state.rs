@@ -49,6 +49,8 @@ pub const COVERAGE_GAPS_MAX: usize = 16;
 pub const USER_RECORD_NAME_BYTES_MAX: usize = 320;
 /// The room beyond [`super::USER_RECORD_VALUE_BYTES_MAX`] for a change of state, from level 5 on.
 pub const USER_RECORD_SPARE_BYTES: usize = 1024;
+/// What disabling a key, or scheduling its deletion, may add to its record.
+pub const STATE_CHANGE_BYTES_MAX: usize = 32;
 /// Records that one transaction changes, and conditions of one request.
 pub const TRANSACTION_RECORDS_MAX: usize = 16;
 /// The shortest time between two keys that a record's schedule adds.

@@ -73,7 +73,13 @@ impl Connection {
         if makes_parameters {
             return self.generate_parameters(key_type, draft);
         }
-        let length = material::value_length(key_type, &mut draft.given)?;
+        let (length, bytes_max) = (
+            material::value_length(key_type, &mut draft.given)?,
+            secret_bytes_max(self.personality()),
+        );
+        if length > bytes_max {
+            bail!(CKR_KEY_SIZE_RANGE, "a secret key can have at most {bytes_max} bytes");
+        }
         self.engine.self_tested()?;
         let key = strongroom_crypto::generate_secret(material::stored_type(key_type), length)?;
         self.make_key(draft, key)

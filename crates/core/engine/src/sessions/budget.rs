@@ -11,6 +11,9 @@ use crate::connection::Connection;
 use crate::error::Error;
 use crate::sessions::objects::SessionObject;
 
+/// A user with at most this part of a limit counts as small.
+const SMALL_HOLDER_DIVISOR: u64 = 256;
+
 /// A number of session objects, and the bytes of their attribute values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ObjectLoad {
@@ -88,11 +91,36 @@ impl ObjectBudget {
 }
 
 impl Connection {
-    /// Refuses session objects that would take this connection's user beyond its share. Absent clients' objects go first.
-    /// Requests at the same moment may overshoot it together.
+    /// Refuses new session objects that would take this connection's user beyond its share.
     pub(crate) fn check_session_room(&self, load: ObjectLoad) -> Result<(), Error> {
+        let cap_percent = self
+            .engine
+            .replicator
+            .state()
+            .read()
+            .user(self.user_id())
+            .and_then(|it| it.cap_percent);
+        self.check_room(load, cap_percent, |share, more| {
+            // Others' restores may have taken the reserve.
+            let is_small = share.held + more <= share.limit / SMALL_HOLDER_DIVISOR;
+            share.allows(more)
+                || (is_small && !share.exceeds_cap(more) && with_overflow(share).allows(more))
+        })
+    }
+
+    /// Objects that a program brings back are in use, so no cap holds for them, and they may exceed the limit.
+    pub(crate) fn check_restore_room(&self, load: ObjectLoad) -> Result<(), Error> {
+        self.check_room(load, None, |share, more| with_overflow(share).allows(more))
+    }
+
+    /// Absent clients' objects go before a refusal. Requests at the same moment may overshoot a share together.
+    fn check_room(
+        &self,
+        load: ObjectLoad,
+        cap_percent: Option<u32>,
+        allows: impl Fn(Share, u64) -> bool,
+    ) -> Result<(), Error> {
         let (engine, user) = (&self.engine, self.user_id());
-        let cap_percent = engine.replicator.state().read().user(user).and_then(|it| it.cap_percent);
         let exceeded = || {
             [Resource::SessionObjects, Resource::SessionBytes].into_iter().find_map(|resource| {
                 let (share, more) = (
@@ -103,7 +131,7 @@ impl Connection {
                     return None;
                 }
                 let held = engine.clients.holdings(resource).get(&user).copied().unwrap_or(0);
-                Some((Share { held, ..share }, more)).filter(|(share, _)| !share.allows(more))
+                Some((Share { held, ..share }, more)).filter(|(share, _)| !allows(*share, more))
             })
         };
         let exceeded = exceeded().and_then(|_| {
@@ -114,4 +142,9 @@ impl Connection {
             Err(engine.over_share(&engine.replicator.state().read(), user, share, more))
         })
     }
+}
+
+/// With a quarter more room, for the objects of a failed HSM.
+fn with_overflow(share: Share) -> Share {
+    Share { limit: share.limit + share.limit / 4, ..share }
 }

@@ -108,7 +108,7 @@ impl Connection {
             ClientCopy::Object(object) if objects.kept(copy.handle()).is_none() => Some(&**object),
             _ => None,
         });
-        self.check_session_room(crate::sessions::budget::ObjectLoad::of(new))?;
+        self.check_restore_room(crate::sessions::budget::ObjectLoad::of(new))?;
         objects.restore(restored)
     }
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use strongroom_vault::usage::Growth;
 use strongroom_vault::{Handle, ObjectId, State, User, UserId, WaitCondition};
 use strongroom_wire::limits::Quantity;
 use strongroom_wire::usage::{RESERVE_DIVISOR, Resource, ResourceUsage, Share};
@@ -61,22 +62,21 @@ pub(super) struct DiskDemand {
     user: UserId,
     name: String,
     cap_percent: Option<u32>,
-    /// What the state knows of the user's bytes.
-    held: u64,
+    /// What the state knows of the user's bytes. `None` if its holdings don't count for this change.
+    held: Option<u64>,
     bytes: u64,
     hsms: u64,
 }
 
 impl DiskDemand {
-    pub(super) fn new(state: &State, user: &User, bytes: u64) -> Self {
-        let (held, hsms) = (state.disk_bytes_of(user.id), state.members().count() as u64);
+    pub(super) fn new(state: &State, user: &User, growth: &Growth) -> Self {
         Self {
             user: user.id,
             name: user.name.clone(),
             cap_percent: user.cap_percent,
-            held,
-            bytes,
-            hsms,
+            held: (!growth.is_amendment).then(|| state.disk_bytes_of(user.id)),
+            bytes: growth.disk_bytes,
+            hsms: state.members().count() as u64,
         }
     }
 }
@@ -92,7 +92,8 @@ impl BudgetState {
     fn admit(&mut self, demand: &DiskDemand, is_final: bool) -> Option<Result<(), String>> {
         let Some((sample, share)) = self.sample.zip(self.share()) else { return Some(Ok(())) };
         let DiskDemand { name, bytes, cap_percent, .. } = demand;
-        let held = demand.held + self.counted.get(&demand.user).copied().unwrap_or(0);
+        let held =
+            demand.held.map_or(0, |it| it + self.counted.get(&demand.user).copied().unwrap_or(0));
         let share = Share { held, cap_percent: *cap_percent, ..share };
         if share.exceeds_cap(*bytes) {
             return Some(Err(share.refusal(name, *bytes)));
@@ -157,14 +158,17 @@ impl Engine {
     pub fn set_disk_sample(&self, sample: DiskSample) -> bool {
         let mut budget = lock(&self.shares.disk.state);
         (budget.sample, budget.unsampled) = (Some(sample), [0, budget.unsampled[0]]);
+        // Deletions show only in a new count.
+        let is_overcounted = budget.counted.values().sum::<u64>() > sample.used;
         drop(budget);
         self.shares.disk.sampled.notify();
         let usable = sample
             .least_room
             .min(sample.room)
             .saturating_sub(BASE_RESERVE_BYTES + 2 * NEIGHBOUR_RESERVE_BYTES);
-        ResourceUsage::new(Resource::Disk, sample.used, sample.used.saturating_add(usable))
-            .is_near_limit()
+        is_overcounted
+            || ResourceUsage::new(Resource::Disk, sample.used, sample.used.saturating_add(usable))
+                .is_near_limit()
             || self.replicator.state().read().users().any(|user| user.cap_percent.is_some())
     }
 
@@ -197,7 +201,7 @@ mod tests {
             user: UserId(user),
             name: "app".to_owned(),
             cap_percent: None,
-            held: 0,
+            held: Some(0),
             bytes,
             hsms: 3,
         }

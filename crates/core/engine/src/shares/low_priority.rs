@@ -72,9 +72,19 @@ impl SlowWorkQueue {
     }
 
     pub(crate) fn run<T: Send>(&self, user: UserId, work: impl Fn() -> T + Sync) -> T {
+        self.run_or(Priority::Low, user, work)
+    }
+
+    /// `without_place` is the priority of work that has waited in vain.
+    fn run_or<T: Send>(
+        &self,
+        without_place: Priority,
+        user: UserId,
+        work: impl Fn() -> T + Sync,
+    ) -> T {
         *lock(&self.pending).entry(user).or_default() += 1;
         let permit = self.places.acquire(user, QUEUE_TIMEOUT);
-        let priority = if permit.is_some() { Priority::Low } else { Priority::Lowest };
+        let priority = if permit.is_some() { Priority::Low } else { without_place };
         let result = self.priority.call("slow-work", priority, work);
         lock(&self.pending).entry(user).and_modify(|count| *count -= 1);
         result
@@ -101,7 +111,7 @@ impl Connection {
     pub(crate) fn run_long<T: Send>(&self, work: impl Fn() -> T + Sync) -> T {
         match self.channel.local {
             true => self.engine.slow_work.priority.call("slow-work", Priority::Low, work),
-            false => self.engine.slow_work.run(self.user_id(), work),
+            false => self.engine.slow_work.run_or(Priority::Lowest, self.user_id(), work),
         }
     }
 }

@@ -10,7 +10,7 @@ pub(crate) mod low_priority;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
 
-use strongroom_vault::{Actor, ClientId, Command, Entry, Role, State, UserId};
+use strongroom_vault::{Actor, ClientId, Entry, LoginId, Role, State, UserId};
 use strongroom_wire::health::Problem;
 use strongroom_wire::limits::{CLIENT_MEMORY_MS_MIN, REMEMBERED_CLIENTS_MAX};
 use strongroom_wire::usage::{Holder, Resource, ResourceUsage, Share};
@@ -35,8 +35,8 @@ pub(crate) struct ShareLedger {
 pub struct ConnectionHolder {
     /// Its login's user and role.
     pub user: Option<(UserId, Role)>,
-    /// Its client, if that would lose a login or session objects without any connection.
-    pub client: Option<ClientId>,
+    /// Its client and login, if the client would lose that or session objects without any connection.
+    pub client: Option<(ClientId, Option<LoginId>)>,
 }
 
 impl Connection {
@@ -45,7 +45,11 @@ impl Connection {
     pub fn holder(&self) -> ConnectionHolder {
         ConnectionHolder {
             user: self.login().and(self.claim.as_ref()).map(|claim| (claim.user, claim.role)),
-            client: self.client.as_ref().filter(|_| self.may_rest()).map(|client| client.id),
+            client: self
+                .client
+                .as_ref()
+                .filter(|_| self.may_rest())
+                .map(|client| (client.id, self.login_id())),
         }
     }
 
@@ -92,7 +96,7 @@ impl Engine {
         if growth.disk_bytes == 0 {
             return Ok(());
         }
-        let demand = disk::DiskDemand::new(&state, user, growth.disk_bytes);
+        let demand = disk::DiskDemand::new(&state, user, &growth);
         drop(state);
         // Housekeeping can't wait for its own next sample.
         let admitted = self.shares.disk.admit(&demand, entry.actor != Actor::System);
@@ -109,13 +113,13 @@ impl Engine {
         let Some(user) = user.filter(|user| user.role == Role::CryptoUser) else { return Ok(()) };
         let held = self.changing_programs().get(&user.id).copied().unwrap_or(0);
         let share = Share { held, cap_percent: user.cap_percent, ..self.program_share(state) };
-        let takes_away = matches!(
-            entry.command,
-            Command::DestroyObject { .. }
-                | Command::WholeKey(_)
-                | Command::ShareObject { share: false, .. }
-        );
-        if !share.allows(1) && share.used < share.limit && !takes_away {
+        // A change that adds nothing may be one that takes a right away, so it can use most of the reserve.
+        let grows = state
+            .growth(entry.actor, &entry.command)
+            .is_some_and(|(_, it)| it.disk_bytes > 0 && !it.is_amendment);
+        let judged =
+            if grows { share } else { Share { held: held / 4, cap_percent: None, ..share } };
+        if !judged.allows(1) && share.used < share.limit {
             return Err(self.over_share(state, user.id, share, 1));
         }
         lock(&self.shares.new_programs).push_back((entry.time_ms, user.id));

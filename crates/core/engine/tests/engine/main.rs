@@ -19,6 +19,7 @@ mod dual_control;
 mod follower;
 mod keys;
 mod last_use;
+mod limits;
 mod logins;
 mod malformed;
 mod memory;

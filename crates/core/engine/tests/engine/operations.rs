@@ -2,7 +2,7 @@
 
 use cryptoki_sys::*;
 use strongroom_engine::audit::{BLOCK_VERSION, RECORD_BYTES};
-use strongroom_wire::limits::{DATA_BYTES_MAX, RANDOM_BYTES_MAX};
+use strongroom_wire::limits::{CIPHERTEXT_BYTES_MAX, RANDOM_BYTES_MAX};
 use strongroom_wire::message::{
     GcmParameter, ListMechanisms, OaepParameter, Operation, Outcome, Parameter, PssParameter,
     Random,
@@ -193,7 +193,7 @@ fn each_way_of_being_wrong_has_its_code() {
     assert_eq!(alice.refused(encrypt(key, cbc(), &[0; 15])), CKR_DATA_LEN_RANGE);
     let no_iv = mechanism(CKM_AES_CBC);
     assert_eq!(alice.refused(encrypt(key, no_iv, &[0; 16])), CKR_MECHANISM_PARAM_INVALID);
-    let long = vec![0; DATA_BYTES_MAX + 16];
+    let long = vec![0; CIPHERTEXT_BYTES_MAX + 16];
     assert_eq!(alice.refused(encrypt(key, cbc(), &long)), CKR_DATA_LEN_RANGE);
     assert_eq!(alice.refused(decrypt(key, cbc(), &long)), CKR_ENCRYPTED_DATA_LEN_RANGE);
     assert_eq!(alice.refused(sign(private, ecdsa(), &long)), CKR_DATA_LEN_RANGE);

@@ -166,6 +166,11 @@ impl Hsm {
         Client::new(self, u128::from(NEXT.fetch_add(1, Ordering::Relaxed)).to_le_bytes())
     }
 
+    /// A client at this address and port.
+    pub(crate) fn client_from(&self, peer: &str) -> Client {
+        Client::from_peer(self, [0xee; 16], peer)
+    }
+
     pub(crate) fn logged_in(&self, user: &str, role: Role) -> Client {
         let mut client = self.client();
         client.log_in(user, role, PASSWORD).unwrap();
@@ -243,9 +248,13 @@ pub(crate) struct Client {
 
 impl Client {
     fn new(hsm: &Hsm, id: [u8; 16]) -> Self {
+        Self::from_peer(hsm, id, "test")
+    }
+
+    fn from_peer(hsm: &Hsm, id: [u8; 16], peer: &str) -> Self {
         let mut binding = [0; 32];
         aws_lc_rs::rand::fill(&mut binding).unwrap();
-        let channel = Channel { binding, local: false, peer: "test".to_owned(), anchor: None };
+        let channel = Channel { binding, local: false, peer: peer.to_owned(), anchor: None };
         let mut client = Self {
             connection: hsm.engine.connect(channel),
             id,

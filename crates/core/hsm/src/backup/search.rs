@@ -109,8 +109,9 @@ fn part(
     let objects = items.iter().flat_map(|it| &it.original.objects).filter(|_| is_rescue);
     let mut blob_bytes = HashMap::<_, _>::from_iter(objects.map(|it| (it.object.id, 0)));
     if !blob_bytes.is_empty() {
-        backup
-            .read_bodies(|id, blob| drop(blob_bytes.entry(id).and_modify(|it| *it = blob.len())))?;
+        backup.read_bodies(|id, blob| {
+            blob_bytes.entry(id).and_modify(|it| *it = blob.len());
+        })?;
     }
     let (mut taken, mut total) = (Vec::new(), 0);
     for (keys, mut item) in (0..).zip(items).skip(from.keys as usize) {

@@ -65,7 +65,7 @@ impl ClientService {
             return self.connection.handle(request);
         };
         let sequence = request.sequence;
-        if let Some(message) = slot.refusal.take() {
+        if let Err(message) = slot.admit() {
             return self.turn_away(sequence, message);
         }
         if is_work {
@@ -84,9 +84,9 @@ impl ClientService {
         reply
     }
 
-    /// The last reply of a connection for which there is no room.
+    /// The reply to a connection for which there is no room.
     fn turn_away(&mut self, sequence: u64, message: String) -> Reply {
-        self.is_over = true;
+        self.is_over = self.share.as_mut().is_none_or(|share| !share.slot.refuse());
         let (status, retry) = (cryptoki_sys::CKR_DEVICE_MEMORY, Retry::Elsewhere.into());
         Reply { sequence, status, message, retry, ..Reply::default() }
     }

@@ -45,7 +45,9 @@ impl State {
         let mut owners = owners.chain(set.records.iter().map(|record| record.owner));
         let ids = BTreeSet::from_iter(set.objects.iter().map(|it| it.object.id));
         if owners.any(|id| self.user(id).is_none_or(|user| user.role != Role::CryptoUser))
-            || set.handles().any(|handle| self.is_handle_taken(handle))
+            || set
+                .handles()
+                .any(|handle| self.is_handle_taken(handle) && !markers.contains(&handle))
             || self.stored_objects_after(Handle(0)).any(|object| ids.contains(&object.id))
         {
             return Err(failed(

@@ -8,18 +8,15 @@ use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::level::{RECORDS_DISABLE_KEYS, SHARES_LIMITS};
 use crate::limits::{
-    OBJECTS_PER_ENTRY_MAX, ROTATION_MS_MIN, TRANSACTION_RECORDS_MAX, USER_RECORD_KEYS_MAX,
-    USER_RECORD_NAME_BYTES_MAX, USER_RECORD_SPARE_BYTES, USER_RECORD_VALUE_BYTES_MAX,
-    USER_RECORDS_BYTES_MAX,
+    OBJECTS_PER_ENTRY_MAX, ROTATION_MS_MIN, STATE_CHANGE_BYTES_MAX, TRANSACTION_RECORDS_MAX,
+    USER_RECORD_KEYS_MAX, USER_RECORD_NAME_BYTES_MAX, USER_RECORD_SPARE_BYTES,
+    USER_RECORD_VALUE_BYTES_MAX, USER_RECORDS_BYTES_MAX,
 };
 use crate::user_records::{HeldKey, NewKey, RecordTransaction, RecordWrite, UserRecord};
 use crate::{
     Action, AttributeFlags, Handle, NewObject, ObjectMetadata, Outcome, Principal, Refusal, State,
     UserId, attributes,
 };
-
-/// What disabling a key, or scheduling its deletion, may add to its record.
-const STATE_CHANGE_BYTES_MAX: usize = 32;
 
 impl State {
     pub(super) fn write_records(

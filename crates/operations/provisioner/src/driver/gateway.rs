@@ -78,6 +78,12 @@ impl<'a> GatewayDirectory<'a> {
         KeyFiles::new(&self.path(), "tls")
     }
 
+    /// The file beside this lock in which a gateway names its largest callers while it is near a limit. Its metrics port is
+    /// open to all, so a server reads them here.
+    pub fn limit_file(process_lock: &Path) -> PathBuf {
+        process_lock.with_file_name("limit-near")
+    }
+
     /// The file that the running gateway locks.
     pub fn process_lock(self) -> PathBuf {
         self.path().join("process")

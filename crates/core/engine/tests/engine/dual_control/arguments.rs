@@ -238,6 +238,9 @@ fn on_users(
             public_key: random.pick(&world.keys).public_key(),
             ..it
         }),
+        Operation::SetUserCap(_) => {
+            Operation::SetUserCap(strongroom_wire::message::SetUserCap { user, percent: 50 })
+        }
         Operation::DisablePassword(_) => {
             Operation::DisablePassword(DisablePassword { user, role: role.into() })
         }

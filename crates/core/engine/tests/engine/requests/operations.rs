@@ -306,6 +306,10 @@ fn changes_of_login_trust_run_once() {
     let binding = AddBinding { user: user(), role, issuer, subject, ..AddBinding::default() };
     let added = run("add-binding", Operation::AddBinding(binding));
     let Some(Outcome::Binding(added)) = added else { panic!("{added:?}") };
+    run(
+        "set-user-cap",
+        Operation::SetUserCap(strongroom_wire::message::SetUserCap { user: user(), percent: 50 }),
+    );
     run("disable-password", Operation::DisablePassword(DisablePassword { user: user(), role }));
     run("remove-binding", Operation::RemoveBinding(RemoveBinding { id: added.id }));
     run("remove-issuer", Operation::RemoveIssuer(RemoveIssuer { name: name() }));

@@ -12,7 +12,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Instant;
 
 use strongroom_engine::ConnectionHolder;
-use strongroom_vault::{ClientId, Role, UserId};
+use strongroom_vault::{ClientId, LoginId, Role, UserId};
 use strongroom_wire::limits::{CONNECTIONS_MAX, SPARE_CONNECTION_MS_MAX};
 use strongroom_wire::usage::{Holder, KEPT_FOR_ADMINS, Resource, ResourceUsage, Share};
 
@@ -20,7 +20,7 @@ use super::Shares;
 use crate::lock;
 use crate::net::link::Socket;
 
-/// Connections beyond the limit that stay until they have heard why they are refused.
+/// Connections beyond the limit that stay to hear why they are refused.
 pub(crate) const REFUSED_MAX: usize = 64;
 /// Those of one address.
 const REFUSED_PER_ADDRESS_MAX: u64 = 16;
@@ -55,7 +55,7 @@ struct TableEntry {
     activity: Arc<Activity>,
     holder: HolderId,
     /// As in [`ConnectionHolder`].
-    client: Option<ClientId>,
+    client: Option<(ClientId, Option<LoginId>)>,
 }
 
 /// The connections to port 2223.
@@ -117,12 +117,24 @@ impl TableState {
                 self.spare(now_ms).into_iter().filter(|(_, it, idle_ms)| may_close(*it, *idle_ms));
             let chosen =
                 spare.max_by_key(|(id, it, idle_ms)| (self.held(*it), *idle_ms, Reverse(*id)));
-            let Some((id, _, idle_ms)) = chosen else {
-                self.refusals += 1;
-                return Err(share);
-            };
+            let Some((id, _, idle_ms)) = chosen else { return Err(share) };
             self.close(id, now_ms - idle_ms);
         }
+    }
+
+    /// Closes the oldest refused connection if there are too many, so that silent ones can't keep others from their message.
+    fn make_room_to_refuse(&mut self, holder: HolderId, now_ms: u64) -> bool {
+        let is_refused = |it: &HolderId| matches!(it, HolderId::Refused(_));
+        let is_own_turn = self.held(holder) >= REFUSED_PER_ADDRESS_MAX;
+        if !is_own_turn && self.total(is_refused) < REFUSED_MAX as u64 {
+            return true;
+        }
+        let spare = self
+            .spare(now_ms)
+            .into_iter()
+            .filter(|(_, it, _)| if is_own_turn { *it == holder } else { is_refused(it) });
+        let oldest = spare.max_by_key(|(id, _, idle_ms)| (*idle_ms, Reverse(*id)));
+        oldest.map(|(id, _, idle_ms)| self.close(id, now_ms - idle_ms)).is_some()
     }
 
     /// The connections without a running request that are not their client's last, each with its idle time.
@@ -165,8 +177,10 @@ impl TableState {
         };
         let mut kept = HashMap::<_, u32>::new();
         self.entries.values().for_each(|it| *kept.entry((it.client, it.holder)).or_default() += 1);
-        for (id, holder, idle_ms) in self.spare(now_ms).into_iter().filter(|it| is_due(&it.1, it.2))
-        {
+        let mut due =
+            Vec::from_iter(self.spare(now_ms).into_iter().filter(|it| is_due(&it.1, it.2)));
+        due.sort_unstable_by_key(|(_, _, idle_ms)| Reverse(*idle_ms));
+        for (id, holder, idle_ms) in due {
             let left = kept.entry((self.entries[&id].client, holder)).or_default();
             if *left > 1 {
                 *left -= 1;
@@ -216,8 +230,7 @@ pub(crate) struct ConnectionSlot {
     activity: Arc<Activity>,
     address: IpAddr,
     holder: ConnectionHolder,
-    /// Set if the connection may only hear this.
-    pub(crate) refusal: Option<String>,
+    is_refused: bool,
 }
 
 impl ConnectionSlot {
@@ -228,13 +241,11 @@ impl ConnectionSlot {
         address: IpAddr,
     ) -> Option<Self> {
         let (mut state, now_ms) = (lock(&shares.connections.0), ms_since_start(Instant::now()));
-        let refused = state.make_room(HolderId::Address(address), terms(), now_ms).err();
+        let is_refused = state.make_room(HolderId::Address(address), terms(), now_ms).is_err();
         let holder =
-            if refused.is_some() { HolderId::Refused(address) } else { HolderId::Address(address) };
-        let all_refused = state.total(|it| matches!(it, HolderId::Refused(_)));
-        if refused.is_some()
-            && (all_refused >= REFUSED_MAX as u64 || state.held(holder) >= REFUSED_PER_ADDRESS_MAX)
-        {
+            if is_refused { HolderId::Refused(address) } else { HolderId::Address(address) };
+        if is_refused && !state.make_room_to_refuse(holder, now_ms) {
+            state.refusals += 1;
             return None;
         }
         let activity =
@@ -242,15 +253,44 @@ impl ConnectionSlot {
         let id = state.next;
         state.next += 1;
         state.insert(id, TableEntry { activity: Arc::clone(&activity), holder, client: None });
-        let refusal = refused.map(|share| share.refusal(&address_name(address), 1));
-        Some(Self {
-            shares: Arc::clone(shares),
-            id,
-            activity,
-            address,
-            holder: ConnectionHolder::default(),
-            refusal,
-        })
+        let holder = ConnectionHolder::default();
+        Some(Self { shares: Arc::clone(shares), id, activity, address, holder, is_refused })
+    }
+
+    fn entry(&self, holder: HolderId) -> TableEntry {
+        TableEntry { activity: Arc::clone(&self.activity), holder, client: self.holder.client }
+    }
+
+    /// Gives a refused connection a place again. Call it while a request runs.
+    ///
+    /// # Errors
+    /// The message for an address that may not have another connection.
+    pub(crate) fn admit(&mut self) -> Result<(), String> {
+        if self.is_refused {
+            let (mut state, holder) =
+                (lock(&self.shares.connections.0), HolderId::Address(self.address));
+            state
+                .make_room(holder, terms(), ms_since_start(Instant::now()))
+                .map_err(|share| share.refusal(&address_name(self.address), 1))?;
+            state.insert(self.id, self.entry(holder));
+            self.is_refused = false;
+        }
+        Ok(())
+    }
+
+    /// Gives up the place. Returns whether the connection may stay open: a client retries on it, and would take its end
+    /// for the HSM's failure.
+    pub(crate) fn refuse(&mut self) -> bool {
+        (self.holder, self.is_refused) = (ConnectionHolder::default(), true);
+        let (mut state, holder) =
+            (lock(&self.shares.connections.0), HolderId::Refused(self.address));
+        state.refusals += 1;
+        state.remove(self.id);
+        let has_room = state.make_room_to_refuse(holder, ms_since_start(Instant::now()));
+        if has_room {
+            state.insert(self.id, self.entry(holder));
+        }
+        has_room
     }
 
     /// Marks a request as running. `false` if the connection was closed for another, and must not run it.
@@ -291,11 +331,8 @@ impl ConnectionSlot {
         }
         let id =
             holder.user.map_or(HolderId::Address(self.address), |(user, _)| HolderId::User(user));
-        state.insert(
-            self.id,
-            TableEntry { activity: Arc::clone(&self.activity), holder: id, client: holder.client },
-        );
         self.holder = holder;
+        state.insert(self.id, self.entry(id));
         Ok(())
     }
 }

@@ -25,7 +25,7 @@ fn fill(
         }
         let activity =
             Arc::new(Activity { socket: Arc::clone(&socket), idle_since_ms: now_ms.into() });
-        let client = client(number).map(|it| ClientId(u128::from(it).to_le_bytes()));
+        let client = client(number).map(|it| (ClientId(u128::from(it).to_le_bytes()), None));
         state.next += 1;
         state.insert(state.next, TableEntry { activity, holder, client });
     }
@@ -37,7 +37,7 @@ fn busy_user_leaves_room_for_another_and_for_newcomers() {
     let mut state = TableState::default();
     assert_eq!(fill(&mut state, A, 3000, |_| Some(1), 0), 1924);
     assert_eq!(fill(&mut state, B, 3000, |_| Some(2), 0), 59);
-    assert_eq!(fill(&mut state, address(1), 3000, |_| None, 0), 64);
+    assert_eq!(fill(&mut state, address(1), 3000, |_| None, 0), 63);
 }
 
 #[test]

@@ -1,0 +1,3 @@
+add_user batch
+@ set-cap
+as_admin run

@@ -1,0 +1,168 @@
+"""One user takes all that it can get of each resource. Another goes on without a failed call, and `status` names the first.
+
+Environment, beside that of harness/servers.py: NEIGHBOUR, the program of neighbour.c. With MEASURE_MS, the good user signs for that
+long, and each case prints its rate and 99th percentile, alone and beside the other. The long form has three servers.
+"""
+
+import json
+import os
+import resource
+import socket
+import subprocess
+import sys
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from harness import IS_FULL, attempt, case, finish, poll, run, strongroom, wait_for
+from harness.servers import ADMIN_PIN, INIT, MODULE, USER_PIN, Server, cli, problems, status
+
+MEASURE_MS = os.environ.get("MEASURE_MS")
+IS_LONG = IS_FULL or bool(MEASURE_MS)
+HSMS = 3 if IS_LONG else 1
+BAD_PIN, GOOD_THREADS = "bad:test-password", 4
+resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+
+
+def environment(pin):
+    return {"STRONGROOM_CONFIG": os.path.abspath("prod/client.json"), "STRONGROOM_PKCS11": str(MODULE), "CLOUDHSM_PIN": pin}
+
+
+def good():
+    rate, p99 = run(os.environ["NEIGHBOUR"], "good", GOOD_THREADS, MEASURE_MS or 200, env=environment(USER_PIN)).split()
+    return {"rate": int(rate), "p99_us": int(p99)}
+
+
+def cap(percent):
+    cli("prod", ADMIN_PIN, "user", "set-cap", "--username", "bad", "--percent", percent)
+
+
+@contextmanager
+def neighbour(name, count, pin=BAD_PIN, refusal=None):
+    """Runs until it holds all that it gets. Its module must have logged `refusal`."""
+    log = Path(f"{name}-{pin[:3]}.log")
+    with log.open("w") as errors, subprocess.Popen([os.environ["NEIGHBOUR"], name, str(count)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                                   stderr=errors, env={**os.environ, **environment(pin), "STRONGROOM_LOG": "info"}) as process:
+        assert process.stdout.readline(), log.read_text()[-2000:]
+        assert refusal is None or refusal in log.read_text(), log.read_text()[-2000:]
+        yield
+        assert process.poll() is None, log.read_text()[-2000:]
+
+
+def assert_named(*words):
+    def is_named():
+        return any(all(word in it for word in words) for it in problems("prod", "limit-near"))
+    assert poll(is_named, seconds=10), (words, status("prod")["problems"])
+
+
+def check(name, holding, *words):
+    alone = good() if MEASURE_MS else None
+    with holding:
+        beside = good()
+        assert_named(*words)
+        # An admin gets in, and can stop the culprit.
+        cap(1)
+        cap(100)
+        assert all("bad" not in server.get("/metrics")[1].replace(server.address, "").split('"') for server in servers)
+    if MEASURE_MS:
+        print(json.dumps({"resource": name, "alone": alone, "beside": beside}))
+
+
+@contextmanager
+def flood(port, count):
+    """Silent connections from another address."""
+    with ExitStack() as sockets:
+        for server in servers:
+            for _ in range(count):
+                sockets.enter_context(socket.create_connection((server.address, port), source_address=(STRANGER, 0)))
+        yield
+
+
+@contextmanager
+def capped(holding):
+    """Without a cap, this limit takes many minutes to reach. The engine's test `shares` has that rule."""
+    cap(1)
+    with holding:
+        yield
+
+
+def small_disk():
+    folder = Path(f"disk-{len(os.listdir())}")
+    folder.mkdir()
+    run("mount", "-t", "tmpfs", "-o", "size=80m", "tmpfs", folder)
+    return folder / "server"
+
+
+STRANGER = f"{os.environ['NETWORK']}.250"
+HAS_SMALL_DISKS = "SMALL_DISKS" in os.environ
+servers = [Server("--backup-to", os.path.abspath("backups"), directory=small_disk() if HAS_SMALL_DISKS else None) for _ in range(HSMS)]
+strongroom("init", *servers, "--dir", "prod", *INIT, "--kms", "--kmip")
+cli("prod", ADMIN_PIN, "user", "create", "--username", "bad", "--role", "crypto-user", "--password", "test-password")
+
+if HAS_SMALL_DISKS:
+    with case("disk"):
+        check("disk", neighbour("disk", 4, refusal="disk space"), "disk space", "most by bad")
+        delete = ["pkcs11-tool", "--module", MODULE, "--pin", BAD_PIN, "--delete-object", "--type", "data", "--label", "hoard"]
+        cli("prod", ADMIN_PIN, "cluster", "deletion-policy", "set", "--keep", "none")
+        deleted = 0
+        while subprocess.run(delete, env={**os.environ, **environment(BAD_PIN)}, capture_output=True, check=False).returncode == 0:
+            deleted += 1
+        assert deleted >= 20, deleted
+        wait_for("the room is back", lambda: not problems("prod", "limit-near"), seconds=20)
+        with neighbour("disk", 4, refusal="disk space"):
+            assert_named("disk space", "most by bad")
+        assert not problems("prod", "disk-full")
+    finish("neighbours")
+    sys.exit()
+
+with case("connections"):
+    check("connections", neighbour("connections", 33 * HSMS, refusal="limit of 2,048"), "connections", "most by bad (1,")
+    assert sum(server.metric("strongroom_hsm_limit_refusals_total") for server in servers) > 0
+
+with case("doctor_names_the_cap"), neighbour("idle", 30 * HSMS):
+    cap(1)
+    report = attempt("doctor", env=environment(BAD_PIN))
+    cap(100)
+    assert "capped bad at 1 %" in report.stdout, report
+
+with case("connections_without_a_login"):
+    check("strangers' connections", flood(2223, 2100), "connections", f"most by {STRANGER} without a login")
+    with flood(2223, 2100):
+        assert "connection rejected" not in attempt("doctor", env=environment(USER_PIN)).stdout
+
+with case("gateway_connections"):
+    for name, port in [("KMS", 8552), ("KMIP", 5696)]:
+        with flood(port, 4200):
+            for server in servers:
+                with socket.create_connection((server.address, port)) as other:
+                    # Anything but TLS gets an alert, if the gateway serves this connection.
+                    other.sendall(b"GET / HTTP/1.1\r\n\r\n")
+                    assert other.recv(1) == b"\x15"
+            assert_named(f"the {name} gateway", f"most by {STRANGER}")
+
+with case("session_bytes"):
+    check("session bytes", neighbour("session-bytes", 9 * HSMS, refusal="limit of 256 MiB"), "memory for session objects", "most by bad")
+    wait_for("the leftovers are gone", lambda: not any("session objects" in it for it in problems("prod", "limit-near")), seconds=20)
+
+with case("good_user_holds_more_than_the_capped_one"):
+    with neighbour("session-bytes", 5, USER_PIN), capped(neighbour("session-bytes", 1, refusal="capped bad at 1 %")):
+        good()
+    cap(100)
+
+with case("processor"):
+    check("processor", neighbour("processor", 10 * GOOD_THREADS), "processor time", "most for bad")
+
+if IS_LONG:
+    with case("session_objects"):
+        check("session objects", neighbour("session-objects", 17 * HSMS, refusal="limit of 262,144"), "session objects", "most by bad")
+
+    with case("logins"):
+        check("logins", capped(neighbour("logins", 1, refusal="limit of 65,536")), "open logins", "bad (655, capped")
+
+    with case("token_objects"):
+        cli("prod", ADMIN_PIN, "user", "change-password", "--username", "bad", "--role", "crypto-user", "--password", "test-password", "--keep-previous", "none")
+        check("token objects", capped(neighbour("token-objects", 8, refusal="limit of 1,000,000")), "token objects", "capped at 1 %")
+
+# Last, because its work outlasts its program.
+with case("slow_operations"):
+    check("slow operations", neighbour("slow-operations", 4 * HSMS + 2), "slow operations", "most for bad")
+finish("neighbours")
