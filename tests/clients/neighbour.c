@@ -76,7 +76,7 @@ static void *sign_until_any_refusal(void *unused)
 {
     CK_SESSION_HANDLE session = open_session(p11);
     while (*refusals == 0) {
-        *refusals += sign(session) != CKR_OK;
+        *refusals += sign(session) == CKR_DEVICE_MEMORY;
         usleep(500000);
     }
     return unused;

@@ -10,7 +10,9 @@ import resource
 import socket
 import subprocess
 import sys
-from contextlib import ExitStack, contextmanager
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 from harness import IS_FULL, attempt, case, finish, poll, run, strongroom, wait_for
@@ -28,7 +30,8 @@ def environment(pin):
 
 
 def good():
-    rate, p99 = run(os.environ["NEIGHBOUR"], "good", GOOD_THREADS, MEASURE_MS or 200, env=environment(USER_PIN)).split()
+    # In the session of the servers and the bad user: Linux divides processor time among sessions first, whatever the nice values.
+    rate, p99 = run(os.environ["NEIGHBOUR"], "good", GOOD_THREADS, MEASURE_MS or 200, env=environment(USER_PIN), start_new_session=False).split()
     return {"rate": int(rate), "p99_us": int(p99)}
 
 
@@ -69,12 +72,28 @@ def check(name, holding, *words):
 
 @contextmanager
 def flood(port, count):
-    """Silent connections from another address."""
-    with ExitStack() as sockets:
-        for server in servers:
-            for _ in range(count):
-                sockets.enter_context(socket.create_connection((server.address, port), source_address=(STRANGER, 0)))
-        yield
+    """Silent connections from another address, renewed before the handshake's timeout closes them."""
+    is_over, sockets = threading.Event(), []
+
+    def connect(server):
+        return socket.create_connection((server.address, port), source_address=(STRANGER, 0))
+
+    def renew():
+        while not is_over.wait(5):
+            for index, (server, old) in enumerate(sockets):
+                old.close()
+                sockets[index] = server, connect(server)
+
+    sockets.extend((server, connect(server)) for server in servers for _ in range(count))
+    with ThreadPoolExecutor() as pool:
+        renewing = pool.submit(renew)
+        try:
+            yield
+        finally:
+            is_over.set()
+            renewing.result()
+            for _, it in sockets:
+                it.close()
 
 
 @contextmanager
@@ -118,7 +137,7 @@ with case("connections"):
     check("connections", neighbour("connections", 33 * HSMS, refusal="limit of 2,048"), "connections", "most by bad (1,")
     assert sum(server.metric("strongroom_hsm_limit_refusals_total") for server in servers) > 0
 
-with case("doctor_names_the_cap"), neighbour("idle", 30 * HSMS):
+with case("doctor_names_the_cap"), neighbour("idle", 45 * HSMS):
     cap(1)
     report = attempt("doctor", env=environment(BAD_PIN))
     cap(100)
@@ -155,12 +174,11 @@ if IS_LONG:
     with case("session_objects"):
         check("session objects", neighbour("session-objects", 17 * HSMS, refusal="limit of 262,144"), "session objects", "most by bad")
 
+    with case("token_objects"):
+        check("token objects", capped(neighbour("token-objects", 8, refusal="limit of 1,000,000")), "token objects", "capped at 1 %")
+
     with case("logins"):
         check("logins", capped(neighbour("logins", 1, refusal="limit of 65,536")), "open logins", "bad (655, capped")
-
-    with case("token_objects"):
-        cli("prod", ADMIN_PIN, "user", "change-password", "--username", "bad", "--role", "crypto-user", "--password", "test-password", "--keep-previous", "none")
-        check("token objects", capped(neighbour("token-objects", 8, refusal="limit of 1,000,000")), "token objects", "capped at 1 %")
 
 # Last, because its work outlasts its program.
 with case("slow_operations"):

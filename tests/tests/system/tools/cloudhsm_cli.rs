@@ -11,7 +11,7 @@ use crate::cli::calling::User;
 
 static TYPED: Typed = Typed::none();
 /// Commands that other tests run, because they need two clusters, a second factor, or a session that goes on.
-const ELSEWHERE: [(&str, &str); 18] = [
+const ELSEWHERE: [(&str, &str); 19] = [
     ("user issuer set", "system/auth/workload_programs.rs"),
     ("user issuer list", "system/auth/workload_programs.rs"),
     ("user issuer remove", "system/auth/workload_programs.rs"),
@@ -19,6 +19,7 @@ const ELSEWHERE: [(&str, &str); 18] = [
     ("user binding list", "system/auth/workload_programs.rs"),
     ("user binding remove", "system/auth/workload_programs.rs"),
     ("user set-cap", "../clients/servers/neighbours.py"),
+    ("user unlock", "../clients/servers/dual_control.py"),
     ("user disable-password", "system/auth/workload_programs.rs"),
     ("key derive bip32", "../clients/manual/pages/wallets.sh"),
     ("key import xpub", "../clients/manual/pages/wallets.sh"),

@@ -88,8 +88,8 @@ impl TurnState {
             }
             age < NOTICE || it.waiting > 0
         });
-        // Other programs may be what keeps the processors busy, so half of an equal part is never taken.
-        load > least && load > f64::from(cores) / f64::from(2 * active)
+        // Other programs may be what keeps the processors busy, so a quarter of an equal part is never taken.
+        load > least && load > f64::from(cores) / f64::from(4 * active)
     }
 
     /// Returns how many of the user's threads wait now.
@@ -166,6 +166,9 @@ mod tests {
         assert!(!is_ahead(2, 1, 1));
         assert!(is_ahead(1, 1, 2));
         assert!(!is_ahead(1, 40, 30), "the other is no longer active");
-        assert!(!is_ahead(2, 1, 1000) && !is_ahead(1, 10, 1001), "below half of an equal part");
+        assert!(
+            !is_ahead(2, 1, 1000) && !is_ahead(1, 10, 1001),
+            "below a quarter of an equal part"
+        );
     }
 }
