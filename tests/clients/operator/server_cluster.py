@@ -29,7 +29,9 @@ ANSWERS = [KIT, ["--token-file", "token"], ["--admin-password-file", "admin-pass
 def answers(*command):
     """The options of this command that answer its prompts."""
     usage = invoke([*command, "--help"], 60).output
-    return [word for option in ANSWERS if option[0] in usage.split() for word in option]
+    # `unlock` takes the present password only with --replace-key.
+    accepted = set(usage.split()) - ({"--admin-password-file"} if command[0] == "unlock" else set())
+    return [word for option in ANSWERS if option[0] in accepted for word in option]
 
 
 class ServerCluster(Deployment):

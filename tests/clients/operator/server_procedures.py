@@ -62,6 +62,14 @@ def import_and_attest_a_key(cluster, terminal, random):
     terminal.expect((claims["platform"]["cluster"], claims["key"]["local"]), (cluster.report["cluster-id"], False))
 
 
+@runs("cloudhsm-cli user set-cap")
+def cap_a_user(cluster, terminal, random):
+    name = cluster.pin.partition(":")[0]
+    for percent, shown in [(50, 50), (100, None)]:
+        terminal.cli(f"user set-cap --username {name} --percent {percent}")
+        terminal.expect([user.get("cap-percent") for user in terminal.cli("user list")["users"] if user["username"] == name], [shown])
+
+
 @runs("cloudhsm-cli cluster deletion-policy show", "cloudhsm-cli user list-deleted", "cloudhsm-cli user undelete")
 def undelete_a_user(cluster, terminal, random):
     def is_deleted():
@@ -147,4 +155,4 @@ def reseal_a_server(cluster, terminal, random):
 
 
 PROCEDURES = [inspect, sign_in_to_the_console, import_and_attest_a_key, undelete_a_user, rescue_a_purged_key, review_and_prune_audit_logs,
-              split_the_kit, reseal_a_server]
+              cap_a_user, split_the_kit, reseal_a_server]

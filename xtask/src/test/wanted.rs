@@ -45,7 +45,9 @@ impl Wanted {
             this.packages |=
                 ["packages::", "virtual_machines::"].iter().any(|it| place.module.starts_with(it));
             this.all_platforms |= place.module.starts_with("architectures::");
-            this.windows |= place.module.starts_with("key_storage::");
+            // The page on CNG builds without a network, so an earlier build must have fetched its crates.
+            this.windows |= place.module.starts_with("key_storage::")
+                || this.has("tests", "manual::the_commands_of_all_other_pages_work");
             this.programs.insert((cargo_package(&place.package), place.target));
         }
         if this.programs.is_empty() {
