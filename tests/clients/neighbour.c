@@ -71,13 +71,23 @@ static void *sign_at_full_speed(void *unused)
     return unused;
 }
 
-/* Often enough that no other thread takes its connection. */
-static void *sign_until_any_refusal(void *unused)
+/* Often enough that no other thread takes its connection, until the HSM has refused one. */
+static void *sign_whatever_happens(void *unused)
 {
     CK_SESSION_HANDLE session = open_session(p11);
-    while (*refusals == 0) {
-        *refusals += sign(session) == CKR_DEVICE_MEMORY;
+    for (int i = 0; i < 8; i++) {
+        *refusals += sign(session) != CKR_OK;
         usleep(500000);
+    }
+    return unused;
+}
+
+static void *sign_now_and_then(void *unused)
+{
+    CK_SESSION_HANDLE session = open_session(p11);
+    for (int i = 0; i < 4; i++) {
+        MUST(sign(session));
+        usleep(300000);
     }
     return unused;
 }
@@ -148,13 +158,26 @@ static void store(CK_SESSION_HANDLE session, CK_BBOOL on_token, size_t bytes, lo
     *refusals += rv != CKR_OK;
 }
 
+/* As fast as it can, so that many deletions share a transaction. */
+static void destroy_stored(CK_SESSION_HANDLE session)
+{
+    CK_ATTRIBUTE template[] = { { CKA_LABEL, "hoard", 5 } };
+    CK_OBJECT_HANDLE found[1000];
+    CK_ULONG count;
+    MUST(p11->C_FindObjectsInit(session, template, COUNT(template)));
+    MUST(p11->C_FindObjects(session, found, COUNT(found), &count));
+    CHECK(count >= 20);
+    while (count-- > 0)
+        MUST(p11->C_DestroyObject(session, found[count]));
+}
+
 /* One of several processes. It returns when any of them was refused, or it has all that a process can have. */
 static void take(const char *resource)
 {
     CK_SESSION_HANDLE session = start();
     if (strcmp(resource, "connections") == 0) {
         make_key(session);
-        spawn(64, sign_until_any_refusal);
+        spawn(64, sign_whatever_happens);
         join(64);
     } else if (strcmp(resource, "session-objects") == 0) {
         store(session, CK_FALSE, 1, 16384);
@@ -164,6 +187,12 @@ static void take(const char *resource)
         store(session, CK_TRUE, 1, 1000000);
     } else if (strcmp(resource, "disk") == 0) {
         store(session, CK_TRUE, 1000000, 1000);
+    } else if (strcmp(resource, "destroy") == 0) {
+        destroy_stored(session);
+    } else if (strcmp(resource, "threads") == 0) {
+        make_key(session);
+        spawn(100, sign_now_and_then);
+        join(100);
     } else {
         CHECK(strcmp(resource, "idle") == 0);
     }
@@ -221,6 +250,8 @@ int main(int argc, char **argv)
     }
     dprintf(STDOUT_FILENO, "%d refusals\n", *refusals);
     wait_for_end_of_input();
-    while (wait(NULL) > 0) { }
-    _exit(0);
+    int failed = 0;
+    for (int status; wait(&status) > 0;)
+        failed |= status != 0;
+    _exit(failed);
 }

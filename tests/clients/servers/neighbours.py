@@ -49,6 +49,7 @@ def neighbour(name, count, pin=BAD_PIN, refusal=None):
         assert refusal is None or refusal in log.read_text(), log.read_text()[-2000:]
         yield
         assert process.poll() is None, log.read_text()[-2000:]
+    assert process.returncode == 0, log.read_text()[-2000:]
 
 
 def assert_named(*words):
@@ -107,7 +108,7 @@ def capped(holding):
 def small_disk():
     folder = Path(f"disk-{len(os.listdir())}")
     folder.mkdir()
-    run("mount", "-t", "tmpfs", "-o", "size=80m", "tmpfs", folder)
+    run("mount", "-t", "tmpfs", "-o", "size=120m", "tmpfs", folder)
     return folder / "server"
 
 
@@ -120,12 +121,10 @@ cli("prod", ADMIN_PIN, "user", "create", "--username", "bad", "--role", "crypto-
 if HAS_SMALL_DISKS:
     with case("disk"):
         check("disk", neighbour("disk", 4, refusal="disk space"), "disk space", "most by bad")
-        delete = ["pkcs11-tool", "--module", MODULE, "--pin", BAD_PIN, "--delete-object", "--type", "data", "--label", "hoard"]
-        cli("prod", ADMIN_PIN, "cluster", "deletion-policy", "set", "--keep", "none")
-        deleted = 0
-        while subprocess.run(delete, env={**os.environ, **environment(BAD_PIN)}, capture_output=True, check=False).returncode == 0:
-            deleted += 1
-        assert deleted >= 20, deleted
+        strongroom("backup", "create", "--dir", "prod")
+        assert all(it.stat().st_mode & 0o077 == 0 for it in Path("backups").rglob("*.backup"))
+        with neighbour("destroy", 1):
+            good()
         wait_for("the room is back", lambda: not problems("prod", "limit-near"), seconds=20)
         with neighbour("disk", 4, refusal="disk space"):
             assert_named("disk space", "most by bad")
@@ -134,7 +133,7 @@ if HAS_SMALL_DISKS:
     sys.exit()
 
 with case("connections"):
-    check("connections", neighbour("connections", 33 * HSMS, refusal="limit of 2,048"), "connections", "most by bad (1,")
+    check("connections", neighbour("connections", 33 * HSMS), "connections", "most by bad (1,")
     assert sum(server.metric("strongroom_hsm_limit_refusals_total") for server in servers) > 0
 
 with case("doctor_names_the_cap"), neighbour("idle", 45 * HSMS):
@@ -142,6 +141,9 @@ with case("doctor_names_the_cap"), neighbour("idle", 45 * HSMS):
     report = attempt("doctor", env=environment(BAD_PIN))
     cap(100)
     assert "capped bad at 1 %" in report.stdout, report
+
+with case("threads_share_the_connections_of_a_capped_user"), capped(neighbour("threads", 1)):
+    cap(100)
 
 with case("connections_without_a_login"):
     check("strangers' connections", flood(2223, 2100), "connections", f"most by {STRANGER} without a login")

@@ -182,7 +182,10 @@ impl CipherOperation {
         let now = self.update_length(input.len());
         if now == 0 {
             if self.held.len() + input.len() > self.direction.bytes_max() {
-                return Err(Ckr(self.direction.length_error()));
+                return Err(Ckr::too_long(
+                    self.direction.length_error(),
+                    self.direction.bytes_max(),
+                ));
             }
             self.held.append(input);
             return Ok(Wiped::default());
@@ -226,7 +229,7 @@ impl CipherOperation {
         let all = self.held.len() + input.len();
         // Give no ciphertext that can't get its tag.
         if all + gcm.aad.len() > DATA_BYTES_MAX {
-            return Err(Ckr(CKR_DATA_LEN_RANGE));
+            return Err(Ckr::too_long(CKR_DATA_LEN_RANGE, DATA_BYTES_MAX));
         }
         if self.key_stream.as_ref().is_none_or(|known| known.len() < all) {
             let length = all.next_power_of_two().clamp(KEY_STREAM_BYTES_MIN, DATA_BYTES_MAX);
@@ -341,7 +344,10 @@ impl CipherOperation {
                     _ => 0,
                 };
                 if all + aad > self.direction.bytes_max() {
-                    return Err(Ckr(self.direction.length_error()));
+                    return Err(Ckr::too_long(
+                        self.direction.length_error(),
+                        self.direction.bytes_max(),
+                    ));
                 }
                 let data = [&self.held, input].concat();
                 self.shot(session, self.entry.number, self.parameter.clone(), data)

@@ -12,6 +12,17 @@ pub(crate) struct Ckr(pub(crate) CK_RV);
 /// The result of the module's functions.
 pub(crate) type Result<T> = std::result::Result<T, Ckr>;
 
+impl Ckr {
+    /// The error for too long an input. It logs the limit, which the code does not tell.
+    #[cold]
+    pub(crate) fn too_long(code: CK_RV, bytes_max: usize) -> Self {
+        tracing::debug!(
+            "refused with CKR {code:#x}: an input is over its limit of {bytes_max} bytes"
+        );
+        Self(code)
+    }
+}
+
 impl std::fmt::Debug for Ckr {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "CKR {:#x}", self.0)

@@ -152,7 +152,7 @@ pub(crate) fn next(
     let begun = messages.begun.as_mut().ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))?;
     let all = begun.held.len() + data.len();
     if all > DATA_BYTES_MAX {
-        return Err(Ckr(direction.length_error()));
+        return Err(Ckr::too_long(direction.length_error(), DATA_BYTES_MAX));
     }
     // All comes with the last part.
     if !output.announce_part(if last { all } else { 0 }, data.len())? {

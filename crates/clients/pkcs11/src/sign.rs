@@ -188,7 +188,7 @@ impl SignOperation {
         };
         if !self.in_parts {
             if data.len() > DATA_BYTES_MAX - all.len() {
-                return Err(Ckr(CKR_DATA_LEN_RANGE));
+                return Err(Ckr::too_long(CKR_DATA_LEN_RANGE, DATA_BYTES_MAX));
             }
             all.append(data);
             return Ok(());

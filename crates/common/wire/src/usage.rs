@@ -16,6 +16,8 @@ const OBJECTS_RESERVE_MAX: u64 = 512;
 pub const KEPT_FOR_ADMINS: u64 = 64;
 /// From this part of a limit on, `status` has a problem.
 pub const WARNING_PERCENT: u64 = 80;
+/// A server whose disk is short of room makes a backup of up to this size in memory.
+pub const IN_MEMORY_BACKUP_BYTES_MAX: u64 = 256 << 20;
 /// The holders that a problem names.
 const NAMED_HOLDERS: usize = 3;
 
@@ -63,7 +65,8 @@ impl Resource {
 
     /// Its name in metrics, its name in messages, and how a user frees some.
     fn texts(self) -> [&'static str; 3] {
-        const DESTROY: &str = "destroy some, or close their sessions";
+        const DESTROY: &str =
+            "destroy some, or close their sessions. Those of a killed program go within 5 minutes";
         match self {
             Self::Connections => ["connections", "connections", "use fewer processes or threads"],
             Self::Logins => [
@@ -74,11 +77,15 @@ impl Resource {
             Self::SessionObjects => ["session-objects", "session objects", DESTROY],
             Self::SessionBytes => ["session-bytes", "memory for session objects", DESTROY],
             Self::TokenObjects => ["token-objects", "token objects", "destroy some"],
-            Self::Records => ["records", "KMS and KMIP records", "delete keys or grants"],
+            Self::Records => [
+                "records",
+                "KMS and KMIP records",
+                "delete grants, tags or keys. A KMS key counts until its waiting period ends",
+            ],
             Self::Disk => [
                 "disk",
                 "disk space",
-                "delete objects and have an admin purge them, or enlarge the disks",
+                "delete objects, have an admin purge deleted keys, or enlarge the disks",
             ],
             Self::QuorumTokens => {
                 ["quorum-tokens", "quorum tokens", "delete some, or wait until they expire"]
@@ -164,7 +171,9 @@ impl Share {
             [self.limit, self.used, self.held].map(|it| self.resource.quantity(it));
         match self.cap_percent.filter(|_| self.exceeds_cap(more)) {
             Some(percent) => format!(
-                "{what}: an admin has capped {holder} at {percent} % of the limit of {limit}, and {holder} holds {held}: {cure}"
+                "{what}: an admin has capped {holder} at {percent} % of the limit of {limit}, and {holder} holds {held} \
+                 and asks for {} more: {cure}",
+                self.resource.quantity(more)
             ),
             None => format!(
                 "{what}: {used} of the limit of {limit} in use, and {holder} holds {held}. The rest is kept for smaller \
@@ -247,7 +256,7 @@ impl ResourceUsage {
             _ if !is_near_limit => (
                 Severity::Notice,
                 format!(
-                    "near their caps, of {limit} in all: {largest}. They can {cure}, or an admin can run {command}"
+                    "near their caps, of {limit} in all: {largest}. They can {cure}. An admin can run {command}"
                 ),
             ),
             _ if holders.is_empty() => {

@@ -270,7 +270,10 @@ impl Disk for StoreDisk {
     }
 
     fn refill_reserve(&mut self) -> bool {
-        self.reserve.refill()
+        self.reserve.refill() || {
+            self.store.shrink_write_ahead_log();
+            self.reserve.refill()
+        }
     }
 
     fn snapshot(&mut self) -> Result<Option<SnapshotSource>, Error> {

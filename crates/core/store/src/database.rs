@@ -1,7 +1,7 @@
 //! The SQLite file: how it is opened, and its tables.
 //!
 //! WAL with synchronous=EXTRA: a commit returns after the fsync of the write-ahead log, and readers
-//! go on meanwhile. Deleted rows are overwritten (secure_delete), though they were only ciphertext.
+//! go on meanwhile. Deleted rows are overwritten as far as [`crate::overwrite`] allows, though they were only ciphertext.
 
 use std::path::Path;
 use std::time::Duration;

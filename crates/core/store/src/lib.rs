@@ -32,6 +32,7 @@ mod log;
 mod membership;
 mod multiset_hash;
 mod open;
+mod overwrite;
 mod quarantine;
 mod readers;
 mod reserve;

@@ -17,6 +17,9 @@ use crate::{
     SnapshotInbox, WriteBatch, log,
 };
 
+/// SQLite begins its write-ahead log anew at 4 MB, after the transaction that has passed that.
+const USUAL_WAL_BYTES_MAX: u64 = 8 << 20;
+
 /// The one writer of a data folder, which it keeps locked.
 pub struct Store {
     pub(crate) connection: Connection,
@@ -39,6 +42,14 @@ impl Store {
     #[must_use]
     pub fn boot(&self) -> BootInfo {
         self.boot
+    }
+
+    /// Gives back the space of a write-ahead log that a large transaction has left. It is best effort: a reader may be in the way.
+    pub fn shrink_write_ahead_log(&self) {
+        let file = self.path.with_extension("db-wal");
+        if file.metadata().is_ok_and(|it| it.len() > USUAL_WAL_BYTES_MAX) {
+            let _ = self.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()));
+        }
     }
 
     /// The folder.
@@ -195,6 +206,7 @@ impl Store {
         );
         let written = match write(&mut writer) {
             Err(error @ (Error::Snapshot(_) | Error::Io { .. })) => {
+                drop(writer);
                 transaction.rollback()?;
                 self.failed = false;
                 return Err(error);

@@ -15,6 +15,7 @@ use crate::audit::{
 use crate::database::{signed, unsigned};
 use crate::head::{self, StoreHead};
 use crate::multiset_hash::{MultisetHash, RowHash};
+use crate::overwrite::OverwriteBudget;
 use crate::sealing::{RowAddress, RowOpener, RowSealer, Table};
 use crate::signer::AuditSigner;
 use crate::{
@@ -71,6 +72,7 @@ pub(crate) struct TransactionWriter<'a> {
     sealer: &'a mut RowSealer,
     pub(crate) head: &'a mut StoreHead,
     signer: &'a AuditSigner,
+    overwritten: OverwriteBudget<'a>,
 }
 
 impl<'a> TransactionWriter<'a> {
@@ -82,7 +84,14 @@ impl<'a> TransactionWriter<'a> {
         head: &'a mut StoreHead,
         signer: &'a AuditSigner,
     ) -> Self {
-        Self { connection, opener, sealer, head, signer }
+        Self {
+            connection,
+            opener,
+            sealer,
+            head,
+            signer,
+            overwritten: OverwriteBudget::new(connection),
+        }
     }
 
     /// Writes a whole batch.
@@ -203,6 +212,10 @@ impl<'a> TransactionWriter<'a> {
 
     /// Deletes all records and blobs.
     pub(crate) fn clear(&mut self) -> Result<(), Error> {
+        let sizes = "SELECT (SELECT coalesce(sum(length(sealed)), 0) FROM records)
+                          + (SELECT coalesce(sum(length(sealed)), 0) FROM blobs)";
+        self.overwritten
+            .charge(unsigned(self.connection.query_row(sizes, [], |row| row.get(0))?))?;
         self.connection.execute_batch("DELETE FROM records; DELETE FROM blobs;")?;
         self.head.records = MultisetHash::default();
         self.head.blobs = MultisetHash::default();
@@ -314,6 +327,7 @@ impl<'a> TransactionWriter<'a> {
             bounds,
             |row| row.get(0),
         )?;
+        self.overwritten.charge(unsigned(freed))?;
         self.connection.execute("DELETE FROM audit WHERE seq <= ?1", bounds)?;
         self.head.audit_bytes = self.head.audit_bytes.saturating_sub(unsigned(freed));
         self.head.audit_pruned = *up_to;
@@ -381,9 +395,10 @@ impl<'a> TransactionWriter<'a> {
         let mut rows = statement.query(bounds)?;
         while let Some(row) = rows.next()? {
             let key = unsigned(row.get(0)?).to_be_bytes();
-            let share =
-                RowHash::of(self.head.tally_key(), &log::place(&key), row.get_ref(1)?.as_blob()?);
+            let sealed = row.get_ref(1)?.as_blob()?;
+            let share = RowHash::of(self.head.tally_key(), &log::place(&key), sealed);
             self.head.log_rows.remove(&share);
+            self.overwritten.charge(sealed.len() as u64)?;
         }
         self.connection
             .prepare_cached("DELETE FROM log WHERE idx >= ?1 AND idx < ?2")?
@@ -428,6 +443,7 @@ impl<'a> TransactionWriter<'a> {
             let place = RowAddress { table, key, version: unsigned(*version) };
             let share = RowHash::of(self.head.tally_key(), &place, sealed);
             self.head.tally(table)?.remove(&share);
+            self.overwritten.charge(sealed.len() as u64)?;
         }
         match latest {
             Some((plaintext, index)) => {

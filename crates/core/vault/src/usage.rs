@@ -17,6 +17,9 @@ use crate::{Actor, Command, NewObject, ObjectMetadata, Role, State, User, UserId
 /// About what an object with a small value takes on disk.
 pub const OBJECT_DISK_BYTES: u64 = 1024;
 
+/// No share refuses an amendment of up to this size, which a revocation without a long reason is.
+const FREE_AMENDMENT_BYTES_MAX: u64 = 256;
+
 /// What a command adds to one crypto user's holdings. A command that frees room or takes a right away adds nothing.
 #[derive(Clone, Debug, Default)]
 pub struct Growth {
@@ -27,7 +30,7 @@ pub struct Growth {
     quorum_tokens: u64,
     /// About what it takes on disk, without the log.
     pub disk_bytes: u64,
-    /// It only adds a little to existing records, as a revocation does. So it is judged as if its user held nothing.
+    /// It only adds a little to existing records, as a revocation does. So no cap refuses it, and it may use half of the reserve.
     pub is_amendment: bool,
 }
 
@@ -124,7 +127,7 @@ impl State {
     /// The first share that does not allow this growth, and the amount. `apply` refuses what is over a hard limit.
     #[must_use]
     pub fn exceeded_share(&self, user: &User, growth: &Growth) -> Option<(Share, u64)> {
-        if growth.is_amendment {
+        if growth.is_amendment && growth.record_bytes <= FREE_AMENDMENT_BYTES_MAX {
             return None;
         }
         // Admins hold no objects, so a cluster's only crypto user needs to leave none.
@@ -151,8 +154,12 @@ impl State {
             .filter(|(_, more)| *more > 0)
             .filter_map(|(resource, more)| Some((self.share(resource)?, more)));
         objects.chain(others).find_map(|(share, more)| {
-            let share = Share { cap_percent: user.cap_percent, ..share };
-            if more == 0 || share.is_far_from_limit(more) || share.used + more > share.limit {
+            let share =
+                Share { cap_percent: user.cap_percent.filter(|_| !growth.is_amendment), ..share };
+            // `apply` lets existing records grow beyond the limit.
+            let is_for_apply =
+                share.used + more > share.limit && share.resource != Resource::Records;
+            if more == 0 || share.is_far_from_limit(more) || is_for_apply {
                 return None;
             }
             let held =
@@ -162,7 +169,9 @@ impl State {
                 !matches!(share.resource, Resource::TokenObjects | Resource::Records)
                     || has_neighbours()
             };
-            (share.exceeds_cap(more) || (!share.allows(more) && is_shared()))
+            let judged =
+                if growth.is_amendment { Share { held: held / 2, ..share } } else { share };
+            (share.exceeds_cap(more) || (!judged.allows(more) && is_shared()))
                 .then_some((share, more))
         })
     }

@@ -150,7 +150,15 @@ impl ClientState {
     ) -> (HsmKey, Result<T, RequestFailure>) {
         let key = lease.target.key;
         lease.begin();
-        let result = self.make_ready(&mut lease).and_then(|()| attempt(&mut lease));
+        let result = match self.make_ready(&mut lease) {
+            Err(full @ RequestFailure::Refused { status: CKR_DEVICE_MEMORY, .. })
+                if self.pool.note_refusal() =>
+            {
+                lease.answered();
+                return (key, Err(full));
+            }
+            ready => ready.and_then(|()| attempt(&mut lease)),
+        };
         let connection_is_good = match &result {
             // Only a new connection can be outdated, never the leased one.
             Ok(_) | Err(RequestFailure::Refused { .. } | RequestFailure::Outdated(_)) => true,

@@ -13,7 +13,7 @@ use std::{
     ops::{Deref, DerefMut},
     sync::{
         Condvar, Mutex,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -40,6 +40,8 @@ pub(crate) struct ConnectionPool {
     shards: Box<[PoolShard]>,
     /// Connections that exist, idle or in use.
     open: AtomicUsize,
+    /// An HSM has had no room for a connection. From then on, threads take each other's before they open one.
+    was_refused: AtomicBool,
     waiting: Mutex<()>,
     returned: Condvar,
 }
@@ -73,6 +75,7 @@ impl ConnectionPool {
         Self {
             shards: (0..SHARDS).map(|_| PoolShard(Mutex::new(Vec::new()))).collect(),
             open: AtomicUsize::new(0),
+            was_refused: AtomicBool::new(false),
             waiting: Mutex::new(()),
             returned: Condvar::new(),
         }
@@ -119,7 +122,9 @@ impl ConnectionPool {
                 }
                 drop(self.lease(connection));
             }
-            if let Some(connection) = self.take_from_others(shard, Some(keys), LEFT_ALONE) {
+            let idle_for =
+                if self.was_refused.load(Ordering::Relaxed) { Duration::ZERO } else { LEFT_ALONE };
+            if let Some(connection) = self.take_from_others(shard, Some(keys), idle_for) {
                 return AcquireResult::Idle(self.lease(connection));
             }
             if let Some(permit) = self.permit() {
@@ -157,6 +162,12 @@ impl ConnectionPool {
             })
             .ok()
             .map(|_| PoolPermit(self))
+    }
+
+    /// An HSM has had no room for a connection. Returns whether the program has others.
+    pub(crate) fn note_refusal(&self) -> bool {
+        self.was_refused.store(true, Ordering::Relaxed);
+        self.open.load(Ordering::Acquire) > 1
     }
 
     /// Closes the dead idle connections to one HSM: if one has died, others often have too.

@@ -67,7 +67,7 @@ impl InputBuffer<'_> {
     /// The bytes, if they are at most `most`; else `error`. No more is read than allowed.
     pub(crate) fn at_most(&self, most: usize, error: CK_RV) -> Result<&[u8]> {
         if self.length > most {
-            return Err(Ckr(error));
+            return Err(Ckr::too_long(error, most));
         }
         Ok(self.bytes())
     }

@@ -102,7 +102,7 @@ limits! {
         NESTED_TEMPLATE_ATTRIBUTES_MAX: usize = 32, Count;
     }
     "Operations" {
-        /// Data of one operation. A ciphertext's tag and padding do not count.
+        /// Data of one operation, with its additional data, but without a tag. Ciphers without a tag take more.
         DATA_BYTES_MAX: usize = 1024 * 1024, Bytes;
         /// Random bytes of one request. The client libraries split larger ones.
         RANDOM_BYTES_MAX: usize = 1024 * 1024, Bytes;

@@ -194,9 +194,13 @@ impl PartitionLogins {
         if user.failures.saturating_add(counted) >= limits::LOGIN_FAILURES_MAX {
             bail!(CKR_PIN_LOCKED, "the user is locked after too many failed logins");
         }
-        failures.insert(user.id, (user.epoch, counted + 1));
+        // Without a saved charge no password is tried, so nothing counts.
+        let mut charged = failures.clone();
+        charged.insert(user.id, (user.epoch, counted + 1));
+        self.save(&charged)?;
+        *failures = charged;
         self.unsettled.store(true, Ordering::Release);
-        self.save(&failures)
+        Ok(())
     }
 
     /// The password was right: clears the local count.

@@ -11,7 +11,9 @@ use std::time::Duration;
 use strongroom_vault::usage::Growth;
 use strongroom_vault::{Handle, ObjectId, State, User, UserId, WaitCondition};
 use strongroom_wire::limits::Quantity;
-use strongroom_wire::usage::{RESERVE_DIVISOR, Resource, ResourceUsage, Share};
+use strongroom_wire::usage::{
+    IN_MEMORY_BACKUP_BYTES_MAX, RESERVE_DIVISOR, Resource, ResourceUsage, Share, WARNING_PERCENT,
+};
 
 use crate::engine::Engine;
 use crate::lock;
@@ -25,6 +27,12 @@ const NEIGHBOUR_RESERVE_BYTES: u64 = 16 * MIB;
 const CHANGE_WEIGHT: u64 = 64;
 /// A user with less than this goes on while a majority has room. All others stop when any disk is nearly full.
 const SMALL_HOLDER_BYTES: u64 = MIB;
+/// From this many bytes of large values on, a backup may need a file on the disk.
+const BACKUP_ON_DISK_BYTES: u64 = IN_MEMORY_BACKUP_BYTES_MAX / 2;
+/// Who has one part in this many of those values leaves room for that file.
+const BACKUP_HOLDER_DIVISOR: u64 = 8;
+/// The samples for which `status` tells of a refusal, although purging the log has made some room since.
+const REFUSAL_SAMPLES: u32 = 60;
 /// How long a change waits for samples that show its user's earlier changes.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -55,6 +63,8 @@ struct BudgetState {
     unsampled: [u64; 2],
     /// Each user's large values at the last count, and all that this HSM has admitted since.
     counted: BTreeMap<UserId, u64>,
+    /// After a refusal: the samples until it is forgotten, and the large values of that time.
+    refusal: Option<(u32, u64)>,
 }
 
 /// A change's claim on the disks.
@@ -82,18 +92,25 @@ impl DiskDemand {
 }
 
 impl BudgetState {
+    /// The room that a backup needs on the disk.
+    fn backup_bytes(&self) -> u64 {
+        Some(self.counted.values().sum()).filter(|it| *it > BACKUP_ON_DISK_BYTES).unwrap_or(0)
+    }
+
     fn share(&self) -> Option<Share> {
         let DiskSample { used, room, .. } = self.sample?;
-        let usable = room.saturating_sub(BASE_RESERVE_BYTES + NEIGHBOUR_RESERVE_BYTES);
-        Some(Share::new(Resource::Disk, used, used.saturating_add(usable)))
+        let usable =
+            room.saturating_sub(BASE_RESERVE_BYTES + NEIGHBOUR_RESERVE_BYTES + self.backup_bytes());
+        let usable_max = self.refusal.map_or(u64::MAX, |_| used / 100 * (100 - WARNING_PERCENT));
+        Some(Share::new(Resource::Disk, used, used.saturating_add(usable.min(usable_max))))
     }
 
     /// `None` if only the next sample can tell. `is_final` judges by this one.
     fn admit(&mut self, demand: &DiskDemand, is_final: bool) -> Option<Result<(), String>> {
         let Some((sample, share)) = self.sample.zip(self.share()) else { return Some(Ok(())) };
         let DiskDemand { name, bytes, cap_percent, .. } = demand;
-        let held =
-            demand.held.map_or(0, |it| it + self.counted.get(&demand.user).copied().unwrap_or(0));
+        let counted = self.counted.get(&demand.user).copied().unwrap_or(0);
+        let held = demand.held.map_or(0, |it| it + counted);
         let share = Share { held, cap_percent: *cap_percent, ..share };
         if share.exceeds_cap(*bytes) {
             return Some(Err(share.refusal(name, *bytes)));
@@ -101,8 +118,10 @@ impl BudgetState {
         let weight = held + CHANGE_WEIGHT * bytes;
         let is_small = weight < SMALL_HOLDER_BYTES;
         let room = if is_small { sample.majority_room } else { sample.least_room };
-        let reserve =
-            BASE_RESERVE_BYTES + weight.min(NEIGHBOUR_RESERVE_BYTES).max(held / RESERVE_DIVISOR);
+        let backup = Some(self.backup_bytes()).filter(|it| counted >= it / BACKUP_HOLDER_DIVISOR);
+        let reserve = BASE_RESERVE_BYTES
+            + weight.min(NEIGHBOUR_RESERVE_BYTES).max(held / RESERVE_DIVISOR)
+            + backup.filter(|_| demand.held.is_some()).unwrap_or(0);
         // It is stored twice: in the log and in the state.
         let needed = reserve + 2 * bytes;
         // The other HSMs may have admitted as much.
@@ -112,11 +131,12 @@ impl BudgetState {
             return None;
         }
         if room < needed || must_wait {
+            self.refusal = Some((REFUSAL_SAMPLES, self.counted.values().sum()));
             let [room, reserve, held] = [room, reserve, held].map(Quantity::Bytes);
             return Some(Err(format!(
-                "disk space: an HSM's disk has {room} left, and {name}, who holds {held}, must leave {reserve} for deletions \
-                 and smaller holders: delete objects and have an admin purge them, or enlarge the disks. `strongroom status` \
-                 names the largest"
+                "disk space: an HSM's disk has {room} left, and {name}, who holds {held}, must leave {reserve} for deletions, \
+                 backups and smaller holders: delete objects, have an admin purge deleted keys, or enlarge the disks. \
+                 `strongroom status` names the largest"
             )));
         }
         self.unsampled[0] += bytes;
@@ -159,7 +179,11 @@ impl Engine {
         let mut budget = lock(&self.shares.disk.state);
         (budget.sample, budget.unsampled) = (Some(sample), [0, budget.unsampled[0]]);
         // Deletions show only in a new count.
-        let is_overcounted = budget.counted.values().sum::<u64>() > sample.used;
+        let counted = budget.counted.values().sum::<u64>();
+        let is_overcounted = counted > sample.used;
+        let lasting = budget.refusal.filter(|(_, then)| counted >= then / 2);
+        budget.refusal = lasting.and_then(|(samples, then)| Some((samples.checked_sub(1)?, then)));
+        let has_refused = budget.refusal.is_some();
         drop(budget);
         self.shares.disk.sampled.notify();
         let usable = sample
@@ -167,6 +191,8 @@ impl Engine {
             .min(sample.room)
             .saturating_sub(BASE_RESERVE_BYTES + 2 * NEIGHBOUR_RESERVE_BYTES);
         is_overcounted
+            || has_refused
+            || sample.used > BACKUP_ON_DISK_BYTES.max(usable / 2)
             || ResourceUsage::new(Resource::Disk, sample.used, sample.used.saturating_add(usable))
                 .is_near_limit()
             || self.replicator.state().read().users().any(|user| user.cap_percent.is_some())
@@ -215,6 +241,16 @@ mod tests {
         assert_eq!(admitted, 5);
         assert_eq!(budget.admit(&demand(1, MIB), false), None);
         assert_eq!(budget.admit(&demand(2, 1000), false), Some(Ok(())));
+    }
+
+    #[test]
+    fn holder_of_large_values_leaves_room_for_a_backup() {
+        let is_admitted = |user, room_mib| {
+            let counted = [(UserId(1), 500 * MIB), (UserId(2), 8 * MIB)].into();
+            let mut budget = BudgetState { counted, ..budget(room_mib, room_mib) };
+            budget.admit(&demand(user, 1000), true) == Some(Ok(()))
+        };
+        assert!(is_admitted(1, 540) && !is_admitted(1, 510) && is_admitted(2, 20));
     }
 
     #[test]

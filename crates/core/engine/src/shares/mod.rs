@@ -153,6 +153,14 @@ impl Engine {
         Error::OverShare(resource, message)
     }
 
+    /// Whether a login that this HSM has known is no longer valid.
+    #[must_use]
+    pub fn has_login_ended(&self, login: LoginId) -> bool {
+        self.partition_logins
+            .principal(&self.replicator.state().read(), Actor::Login(login))
+            .is_err()
+    }
+
     /// A user's name and cap.
     #[must_use]
     pub fn name_and_cap(&self, user: UserId) -> (String, Option<u32>) {

@@ -1,6 +1,6 @@
 //! The requests that list and change issuers and bindings.
 
-use cryptoki_sys::CKR_ACTION_PROHIBITED;
+use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD};
 use strongroom_files::pem;
 use strongroom_pki::{Certificate, check_key, is_compressed, verify_message};
 use strongroom_vault::level::{HAS_SUBJECT_PATTERNS, HAS_WORKLOAD_LOGINS};
@@ -120,8 +120,15 @@ impl Connection {
     }
 
     pub(crate) fn set_user_cap(&mut self, request: &SetUserCap) -> Result<(), Error> {
-        let user =
-            self.managed_user(&request.user, strongroom_wire::message::Role::CryptoUser.into())?;
+        self.may(&Action::ManageUsers)?;
+        let name = &request.user;
+        let user = self.read_state(|state| state.named(name, Role::CryptoUser).map(|it| it.id));
+        let Ok(user) = user else {
+            bail!(
+                CKR_ARGUMENTS_BAD,
+                "there is no crypto user '{name:.32}', and no other user can be capped"
+            );
+        };
         self.change_trust(TrustChange::SetCap(UserCap { user: user.0, percent: request.percent }))
     }
 

@@ -396,3 +396,17 @@ fn set_label(handle: u64, label: &[u8]) -> Operation {
     let template = Some(template(&[(CKA_LABEL, label)]));
     Operation::SetAttributes(SetAttributes { handle, template })
 }
+
+#[test]
+fn attempts_that_a_full_disk_refuses_do_not_lock_the_user() {
+    let hsm = Hsm::active();
+    let counters = Arc::new(Counters::default());
+    let (other, link) = follower(&hsm, Some(&counters));
+    link.cut_off_for(Some(5));
+    counters.1.store(true, std::sync::atomic::Ordering::Relaxed);
+    for _ in 0..6 {
+        other.client().log_in("alice", Role::CryptoUser, PASSWORD).unwrap_err();
+    }
+    counters.1.store(false, std::sync::atomic::Ordering::Relaxed);
+    other.client().log_in("alice", Role::CryptoUser, PASSWORD).unwrap();
+}

@@ -119,7 +119,9 @@ impl Replicator for Follower {
 
 /// A disk for failed logins.
 #[derive(Default)]
-pub(crate) struct Counters(pub(crate) Mutex<Vec<LocalFailures>>);
+pub(crate) struct Counters(pub(crate) Mutex<Vec<LocalFailures>>, pub(crate) DiskIsFull);
+
+type DiskIsFull = std::sync::atomic::AtomicBool;
 
 impl LocalCounters for Counters {
     fn load(&self) -> Result<Vec<LocalFailures>, String> {
@@ -127,6 +129,9 @@ impl LocalCounters for Counters {
     }
 
     fn save(&self, failures: &[LocalFailures]) -> Result<(), String> {
+        if self.1.load(std::sync::atomic::Ordering::Relaxed) {
+            return Err("no space left".to_owned());
+        }
         *self.0.lock().unwrap() = failures.to_vec();
         Ok(())
     }

@@ -16,7 +16,7 @@ mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::sync::TryLockError;
+use std::sync::{Arc, TryLockError};
 use std::time::{Duration, Instant};
 
 use strongroom_hsm::describe_backup;
@@ -27,6 +27,7 @@ use strongroom_provisioner::backup_files::{BackupKind, BackupName, LineageNotes}
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_wire::backup::MakeBackup;
 use strongroom_wire::refusal::RefusalKind;
+use strongroom_wire::usage::Resource;
 
 use self::catalog::UnreadFile;
 pub(crate) use self::schedule::BackupSchedule;
@@ -86,10 +87,12 @@ impl<'a> ClusterBackups<'a> {
         let name = BackupName::parse(name).ok_or_else(|| {
             usage!("it has no backup {name:?}; `strongroom backup list` lists them")
         })?;
-        let copy = ScratchFile::new(self.server)?;
-        self.store.get(&name, &copy.0)?;
-        let file = File::open(&copy.0).map_err(Error::file(&copy.0))?;
-        Ok((self.store.describe(&name, file.metadata().map_err(Error::file(&copy.0))?.len()), file))
+        let copy = self.download(&name, None)?;
+        let file = File::open(&copy.path).map_err(Error::file(&copy.path))?;
+        Ok((
+            self.store.describe(&name, file.metadata().map_err(Error::file(&copy.path))?.len()),
+            file,
+        ))
     }
 
     /// Lists the destination for `status` or `recover`, after a listing that is under way, unless that hangs.
@@ -182,20 +185,20 @@ impl<'a> ClusterBackups<'a> {
     /// Makes a backup, stores it and reads it back. Only then does it delete old ones. The caller holds `backup_turn`.
     fn store_new(&self, kind: BackupKind) -> Result<StoredBackup> {
         let (server, claim) = (self.server, self.claimed.claim());
-        let made = ScratchFile::new(server)?;
+        let made = ScratchFile::new(server, self.store_bytes())?;
         let mut earlier = lock(&server.backups).catalog.of_members();
         let request = MakeBackup { fleet: false, kit_key: claim.backup_key.clone() };
         let mut hsm = server.connect(self.claimed)?;
-        hsm.back_up_for(&made.0, request)?;
+        hsm.back_up_for(&made.path, request)?;
         // The last sample may be from before a recovery. The lost majority's backups would then expire as this cluster's.
         self.observe(&mut hsm)?;
-        let header = describe_backup(&made.0).map_err(Error::file(&made.0))?;
+        let header = describe_backup(&made.path).map_err(Error::file(&made.path))?;
         let position = header.position.ok_or_else(|| {
             Error::Failed("its HSM runs an older version: restart the server".into())
         })?;
         let name =
             BackupName::new(header.made_ms, &claim.hsm_id, (position, header.last_change), kind);
-        let stored = self.put_and_read_back(&name, &made)?;
+        let stored = self.put_and_read_back(&name, made)?;
         lock(&server.backups).advance_to(position);
         // A backup has all that was committed before it began, unless the cluster's disks were set back.
         earlier.retain(|it| it.position > name.position && it.lineage() == position.lineage);
@@ -215,17 +218,19 @@ impl<'a> ClusterBackups<'a> {
     }
 
     /// Until this has succeeded, a listing that has the file does not count it.
-    fn put_and_read_back(&self, name: &BackupName, made: &ScratchFile) -> Result<StoredBackup> {
-        let (backups, file, digest) = (&self.server.backups, &made.0, made.digest()?);
+    fn put_and_read_back(&self, name: &BackupName, made: Arc<ScratchFile>) -> Result<StoredBackup> {
+        let (backups, file, digest) = (&self.server.backups, &made.path, made.digest()?);
         let stored = self.store.describe(name, file.metadata().map_err(Error::file(file))?.len());
         lock(backups).catalog.unread.insert(name.clone(), UnreadFile::NotReadBack);
-        if let Err(error) = self.store.put(name, file) {
+        if let Err(error) = self.store.put(name, &made) {
             // It may arrive all the same, and then counts like another server's.
             lock(backups).catalog.unread.remove(name);
             return Err(error);
         }
+        // The copy that is read back needs its room.
+        drop(made);
         // A file that this server may not read stays: the owner may still restore from it.
-        let is_intact = self.stored_digest(name)? == digest;
+        let is_intact = self.download(name, Some(stored.bytes))?.digest()? == digest;
         if !is_intact {
             self.remove_damaged(name);
             let message = format!(
@@ -249,10 +254,20 @@ impl<'a> ClusterBackups<'a> {
         }
     }
 
-    fn stored_digest(&self, name: &BackupName) -> Result<Vec<u8>> {
-        let copy = ScratchFile::new(self.server)?;
-        self.store.get(name, &copy.0)?;
-        copy.digest()
+    fn download(&self, name: &BackupName, bytes: Option<u64>) -> Result<Arc<ScratchFile>> {
+        let listed = bytes.or_else(|| lock(&self.server.backups).catalog.files.get(name).copied());
+        let copy = ScratchFile::new(self.server, listed.unwrap_or_else(|| self.store_bytes()))?;
+        self.store.get(name, &copy)?;
+        Ok(copy)
+    }
+
+    /// The size of the HSM's store without its audit log. A backup is smaller. Without a sample it may be any size.
+    fn store_bytes(&self) -> u64 {
+        self.server.sample().map_or(u64::MAX, |sample| {
+            let disk = sample.status.usage.iter().find(|it| it.resource() == Resource::Disk);
+            let audit_bytes = sample.load.as_ref().map_or(0, |it| it.audit_bytes);
+            disk.map_or(u64::MAX, |it| it.used.saturating_sub(audit_bytes))
+        })
     }
 
     /// Reads the whole newest backup again if this server has made it, and makes another if it has changed.
@@ -270,7 +285,9 @@ impl<'a> ClusterBackups<'a> {
         let VerifiedBackup { name, digest, .. } = last.clone();
         drop(state);
         // The probe and the listing report a file that can't be read, or is gone.
-        let Ok(stored) = self.stored_digest(&name) else { return Ok(()) };
+        let Ok(stored) = self.download(&name, None).and_then(|it| it.digest()) else {
+            return Ok(());
+        };
         if stored == digest {
             lock(&self.server.backups).catalog.unread.remove(&name);
             return Ok(());

@@ -1,13 +1,14 @@
 //! One cluster's backups at this server's destination, which other servers and other clusters may share.
 
 use std::io;
-use std::path::Path;
+use std::sync::Arc;
 
 use strongroom_protocols::server::StoredBackup;
 use strongroom_provisioner::backup_files::{self, BackupKind, BackupName, LineageNotes};
 use strongroom_provisioner::{Error, Result};
 use strongroom_wire::backup::DivergedBackup;
 
+use super::scratch::ScratchFile;
 use crate::destination::Destination;
 
 pub(super) struct BackupStore<'a> {
@@ -65,17 +66,17 @@ impl BackupStore<'_> {
     }
 
     /// Stores a file durably. It appears whole or not at all.
-    pub(super) fn put(&self, name: &BackupName, file: &Path) -> Result {
-        let (path, file) = (self.path(name), file.to_owned());
+    pub(super) fn put(&self, name: &BackupName, file: &Arc<ScratchFile>) -> Result {
+        let (path, file) = (self.path(name), Arc::clone(file));
         self.destination
-            .transfer(move |it| it.put(&path, &file))
+            .transfer(move |it| it.put(&path, &file.path))
             .map_err(self.error("write to", name.kind))
     }
 
     /// Copies a backup into a local file.
-    pub(super) fn get(&self, name: &BackupName, to: &Path) -> Result {
-        let (path, to) = (self.path(name), to.to_owned());
-        self.destination.transfer(move |it| it.get(&path, &to)).map_err(|error| {
+    pub(super) fn get(&self, name: &BackupName, to: &Arc<ScratchFile>) -> Result {
+        let (path, to) = (self.path(name), Arc::clone(to));
+        self.destination.transfer(move |it| it.get(&path, &to.path)).map_err(|error| {
             match error.kind() {
                 io::ErrorKind::NotFound => Error::io(self.location(name))(error),
                 _ => self.error("read from", name.kind)(error),

@@ -175,10 +175,16 @@ fn tokens_of_one_user_leave_room_for_admins() {
 fn records_of_one_user_leave_room_for_another() {
     let hsm = Hsm::raised();
     let mut alice = hsm.alice();
+    (0..200).for_each(|count| alice.done(put_record(&format!("tagged/{count}"), 0, false)));
     let (_, message) =
         until_refused(|count| alice.call(put_record(&format!("key/{count}"), 65_536, false)));
     assert!(message.contains("limit of 256 MiB"), "{message}");
     assert_names_alice(&hsm, Resource::Records);
+    // Small additions to existing records go further, and end too.
+    let addition =
+        |count| put_record(&format!("tagged/{}", count % 200), (count / 200 + 1) * 1000, false);
+    let (count, message) = until_refused(|count| alice.call(addition(count)));
+    assert!(count > 1000 && message.contains("limit of 256 MiB"), "{count}: {message}");
     alice.done(put_record("key/0", 65_538, true));
     hsm.bob().done(put_record("key/0", 65_536, false));
 }

@@ -1,11 +1,12 @@
 //! Divides an HSM's connections among users, and among the addresses of those without a login.
 //!
 //! Logged-in connections never take the last places, so a newcomer can always begin. When a holder may not grow, idle
-//! connections are closed first, the largest holder's before others. A client's last connection stays, because it keeps
-//! the login and the session objects alive. Every released client reconnects when it finds an idle connection closed.
+//! connections are closed first, the largest holder's before others. A client's last connection stays while its login
+//! lasts, because it keeps that and the session objects alive. Every released client reconnects when it finds an idle
+//! connection closed.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
@@ -56,6 +57,8 @@ struct TableEntry {
     holder: HolderId,
     /// As in [`ConnectionHolder`].
     client: Option<(ClientId, Option<LoginId>)>,
+    /// Its client has yet to learn that, and may lose this connection even if it is the last.
+    has_login_ended: bool,
 }
 
 /// The connections to port 2223.
@@ -137,16 +140,15 @@ impl TableState {
         oldest.map(|(id, _, idle_ms)| self.close(id, now_ms - idle_ms)).is_some()
     }
 
-    /// The connections without a running request that are not their client's last, each with its idle time.
+    /// The connections without a running request that their client can do without, each with its idle time.
     fn spare(&self, now_ms: u64) -> Vec<(u64, HolderId, u64)> {
         let mut of_clients = HashMap::<_, u32>::new();
         self.entries
             .values()
             .for_each(|it| *of_clients.entry((it.client, it.holder)).or_default() += 1);
-        let spare = self
-            .entries
-            .iter()
-            .filter(|(_, it)| it.client.is_none() || of_clients[&(it.client, it.holder)] > 1);
+        let spare = self.entries.iter().filter(|(_, it)| {
+            it.client.is_none() || it.has_login_ended || of_clients[&(it.client, it.holder)] > 1
+        });
         let idle = |(id, it): (&u64, &TableEntry)| {
             Some((
                 *id,
@@ -198,6 +200,17 @@ impl ConnectionTable {
     /// Closes the connections that programs have not needed for a long time, such as those of threads that have ended.
     pub(super) fn close_spare(&self) {
         lock(&self.0).close_spare(ms_since_start(Instant::now()));
+    }
+
+    /// Lets a user whose logins have ended, as by a new password, have their connections again.
+    pub(super) fn note_ended_logins(&self, has_ended: impl Fn(LoginId) -> bool) {
+        let login = |entry: &TableEntry| entry.client.and_then(|(_, login)| login);
+        // `has_ended` takes the state's lock, which a status holds while it takes this one.
+        let mut ended = BTreeSet::from_iter(lock(&self.0).entries.values().filter_map(login));
+        ended.retain(|it| has_ended(*it));
+        for entry in lock(&self.0).entries.values_mut() {
+            entry.has_login_ended = login(entry).is_some_and(|it| ended.contains(&it));
+        }
     }
 
     /// The use of connections, what each user holds, and what each address holds.
@@ -252,13 +265,26 @@ impl ConnectionSlot {
             Arc::new(Activity { socket: Arc::clone(socket), idle_since_ms: now_ms.into() });
         let id = state.next;
         state.next += 1;
-        state.insert(id, TableEntry { activity: Arc::clone(&activity), holder, client: None });
+        state.insert(
+            id,
+            TableEntry {
+                activity: Arc::clone(&activity),
+                holder,
+                client: None,
+                has_login_ended: false,
+            },
+        );
         let holder = ConnectionHolder::default();
         Some(Self { shares: Arc::clone(shares), id, activity, address, holder, is_refused })
     }
 
     fn entry(&self, holder: HolderId) -> TableEntry {
-        TableEntry { activity: Arc::clone(&self.activity), holder, client: self.holder.client }
+        TableEntry {
+            activity: Arc::clone(&self.activity),
+            holder,
+            client: self.holder.client,
+            has_login_ended: false,
+        }
     }
 
     /// Gives a refused connection a place again. Call it while a request runs.

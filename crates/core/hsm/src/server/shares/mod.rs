@@ -21,6 +21,7 @@ pub(crate) struct Shares {
 impl Shares {
     /// Call it once a second.
     pub(crate) fn housekeeping(&self, hsm: &Hsm, member: &Member, engine: &Engine) {
+        self.connections.note_ended_logins(|login| engine.has_login_ended(login));
         self.connections.close_spare();
         if let Err(error) = self.disk.sample(hsm, &member.node, engine) {
             tracing::warn!("cannot measure the store's size; will retry: {error}");

@@ -123,7 +123,7 @@ impl ProcessorTurns {
             (state.waits, state.last_wait) = (state.waits + u64::from(now == begun), Some(now));
             let waiting = state.count_waiter(user, 1);
             drop(state);
-            std::thread::sleep((PAUSE * waiting).min(WAIT_MAX));
+            std::thread::sleep((PAUSE * waiting).min(WAIT_MAX - (now - begun)));
             lock(&self.0).count_waiter(user, -1);
             now = Instant::now();
         }

@@ -27,7 +27,7 @@ fn fill(
             Arc::new(Activity { socket: Arc::clone(&socket), idle_since_ms: now_ms.into() });
         let client = client(number).map(|it| (ClientId(u128::from(it).to_le_bytes()), None));
         state.next += 1;
-        state.insert(state.next, TableEntry { activity, holder, client });
+        state.insert(state.next, TableEntry { activity, holder, client, has_login_ended: false });
     }
     state.held(holder)
 }
@@ -65,4 +65,18 @@ fn flood_from_one_address_yields_to_another_at_once() {
     let mut state = TableState::default();
     assert_eq!(fill(&mut state, address(1), 3000, |_| None, 0), 1986);
     assert_eq!(fill(&mut state, address(2), 200, |_| None, 0), 200);
+}
+
+#[test]
+fn connections_of_ended_logins_make_room_for_their_user() {
+    let table = ConnectionTable::default();
+    fill(&mut lock(&table.0), A, 20, |number| Some(number as u16), 0);
+    for (id, entry) in &mut lock(&table.0).entries {
+        entry.client = entry.client.map(|(client, _)| (client, Some(LoginId(*id))));
+    }
+    let capped = Share { cap_percent: Some(1), ..terms() };
+    assert!(lock(&table.0).make_room(A, capped, IDLE_MS).is_err());
+    table.note_ended_logins(|login| login == LoginId(7));
+    assert!(lock(&table.0).make_room(A, capped, IDLE_MS).is_ok());
+    assert!(!lock(&table.0).entries.contains_key(&7));
 }
