@@ -132,6 +132,10 @@ if HAS_SMALL_DISKS:
     finish("neighbours")
     sys.exit()
 
+with case("lone_user_never_waits"):
+    good()
+    assert not problems("prod", "limit-near")
+
 with case("connections"):
     check("connections", neighbour("connections", 33 * HSMS), "connections", "most by bad (1,")
     assert sum(server.metric("strongroom_hsm_limit_refusals_total") for server in servers) > 0

@@ -1,6 +1,6 @@
 //! Divides the processors by user. The kernel divides them by thread, which rewards the user with the most connections.
 //!
-//! Each connection reports its thread's processor time once a millisecond. Its user waits if it has lately had more than
+//! Each connection reports its thread's processor time once a millisecond, or rarely if its user is alone. Its user waits if it has lately had more than
 //! another active user, and only while other threads are ready to run. So a lone user never waits, nor does anyone on an
 //! HSM with idle time.
 
@@ -19,8 +19,12 @@ use crate::os::priority::CORES;
 
 /// How often a busy connection reports.
 const REPORT_INTERVAL: Duration = Duration::from_millis(1);
+/// The same while no other user is active.
+const LONE_REPORT_INTERVAL: Duration = Duration::from_millis(15);
 /// A user counts as active for this long after a report.
 const ACTIVE: Duration = Duration::from_millis(20);
+/// With less load, in cores, a user makes nobody wait: the kernel runs such a thread at once. A gateway's polling is below it.
+const LOAD_MIN: f64 = 0.01;
 /// The time constant of a user's load.
 const LOAD_DECAY: Duration = Duration::from_millis(50);
 /// A yield that takes longer has let another thread run.
@@ -41,6 +45,8 @@ struct TurnState {
     users: BTreeMap<UserId, UserLoad>,
     waits: u64,
     last_wait: Option<Instant>,
+    /// At the last report.
+    active_users: u32,
 }
 
 struct UserLoad {
@@ -54,11 +60,16 @@ struct UserLoad {
 pub(crate) struct TurnClock {
     reported: Instant,
     spent: Duration,
+    interval: Duration,
 }
 
 impl TurnClock {
     pub(crate) fn new() -> Self {
-        Self { reported: Instant::now(), spent: thread_time() }
+        Self::at(Instant::now())
+    }
+
+    fn at(now: Instant) -> Self {
+        Self { reported: now, spent: thread_time(), interval: REPORT_INTERVAL }
     }
 }
 
@@ -80,14 +91,16 @@ impl TurnState {
             self.users.entry(user).or_insert(UserLoad { cores: 0.0, reported: now, waiting: 0 });
         (own.cores, own.reported) = (own.at(now) + spent.div_duration_f64(LOAD_DECAY), now);
         let load = own.cores;
-        let (mut active, mut least) = (0, load);
-        self.users.retain(|_, it| {
+        let (mut active, mut least) = (1, load);
+        self.users.retain(|other, it| {
             let age = now.saturating_duration_since(it.reported);
-            if age < ACTIVE {
+            // Connections without a login may be this user's next ones.
+            if ![user, UserId(0)].contains(other) && age < ACTIVE && it.at(now) >= LOAD_MIN {
                 (active, least) = (active + 1, least.min(it.at(now)));
             }
             age < NOTICE || it.waiting > 0
         });
+        self.active_users = active;
         // Other programs may be what keeps the processors busy, so a quarter of an equal part is never taken.
         load > least && load > f64::from(cores) / f64::from(4 * active)
     }
@@ -104,7 +117,7 @@ impl TurnState {
 impl ProcessorTurns {
     /// Call it before each request. Returns when the user's turn has come.
     pub(crate) fn take_turn(&self, clock: &mut TurnClock, user: UserId, now: Instant) {
-        if now.saturating_duration_since(clock.reported) >= REPORT_INTERVAL {
+        if now.saturating_duration_since(clock.reported) >= clock.interval {
             self.report_and_wait(clock, user, now);
         }
     }
@@ -112,10 +125,14 @@ impl ProcessorTurns {
     fn report_and_wait(&self, clock: &mut TurnClock, user: UserId, begun: Instant) {
         let mut now = begun;
         loop {
-            let before =
-                std::mem::replace(clock, TurnClock { reported: now, spent: thread_time() });
+            let before = std::mem::replace(clock, TurnClock::at(now));
+            let mut state = lock(&self.0);
             let is_ahead =
-                lock(&self.0).charge(user, clock.spent.saturating_sub(before.spent), now, *CORES);
+                state.charge(user, clock.spent.saturating_sub(before.spent), now, *CORES);
+            if state.active_users == 1 {
+                clock.interval = LONE_REPORT_INTERVAL;
+            }
+            drop(state);
             if !is_ahead || now - begun >= WAIT_MAX || !is_contended() {
                 return;
             }
@@ -163,6 +180,10 @@ mod tests {
         let mut is_ahead =
             |user, spent_ms, at_ms| state.charge(UserId(user), ms(spent_ms), start + ms(at_ms), 2);
         assert!(!is_ahead(1, 90, 0), "alone");
+        assert!(
+            !is_ahead(0, 1, 0) && !is_ahead(3, 0, 0) && !is_ahead(1, 1, 0),
+            "beside a login and a light user"
+        );
         assert!(!is_ahead(2, 1, 1));
         assert!(is_ahead(1, 1, 2));
         assert!(!is_ahead(1, 40, 30), "the other is no longer active");
