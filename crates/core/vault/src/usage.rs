@@ -121,15 +121,13 @@ impl State {
                 .puts
                 .iter()
                 .all(|put| self.user_records.named(owner, &put.name).is_some());
-        growth
+        let is_free = growth.is_amendment && growth.record_bytes <= FREE_AMENDMENT_BYTES_MAX;
+        if is_free { Growth::default() } else { growth }
     }
 
     /// The first share that does not allow this growth, and the amount. `apply` refuses what is over a hard limit.
     #[must_use]
     pub fn exceeded_share(&self, user: &User, growth: &Growth) -> Option<(Share, u64)> {
-        if growth.is_amendment && growth.record_bytes <= FREE_AMENDMENT_BYTES_MAX {
-            return None;
-        }
         // Admins hold no objects, so a cluster's only crypto user needs to leave none.
         let has_neighbours =
             || self.users().any(|it| it.role == Role::CryptoUser && it.id != user.id);

@@ -27,12 +27,14 @@ const NEIGHBOUR_RESERVE_BYTES: u64 = 16 * MIB;
 const CHANGE_WEIGHT: u64 = 64;
 /// A user with less than this goes on while a majority has room. All others stop when any disk is nearly full.
 const SMALL_HOLDER_BYTES: u64 = MIB;
-/// From this many bytes of large values on, a backup may need a file on the disk.
+/// From this estimated size on, a backup may need a file on the disk.
 const BACKUP_ON_DISK_BYTES: u64 = IN_MEMORY_BACKUP_BYTES_MAX / 2;
-/// Who has one part in this many of those values leaves room for that file.
+/// Who has one part in this many of the largest holder's bytes leaves room for that file. The others go on while it exists.
 const BACKUP_HOLDER_DIVISOR: u64 = 8;
 /// The samples for which `status` tells of a refusal, although purging the log has made some room since.
 const REFUSAL_SAMPLES: u32 = 60;
+/// With less room, something else has filled the disks. Replication knows sooner than a sample when that is over.
+const FULL_ROOM_BYTES: u64 = MIB;
 /// How long a change waits for samples that show its user's earlier changes.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -63,6 +65,8 @@ struct BudgetState {
     unsampled: [u64; 2],
     /// Each user's large values at the last count, and all that this HSM has admitted since.
     counted: BTreeMap<UserId, u64>,
+    /// What the state knows of each user's bytes, at the last sample.
+    known: BTreeMap<UserId, u64>,
     /// After a refusal: the samples until it is forgotten, and the large values of that time.
     refusal: Option<(u32, u64)>,
 }
@@ -92,17 +96,38 @@ impl DiskDemand {
 }
 
 impl BudgetState {
-    /// The room that a backup needs on the disk.
-    fn backup_bytes(&self) -> u64 {
-        Some(self.counted.values().sum()).filter(|it| *it > BACKUP_ON_DISK_BYTES).unwrap_or(0)
+    /// About what a user adds to a backup. Small objects take less there than in the store.
+    fn backup_part(&self, user: UserId) -> u64 {
+        self.counted.get(&user).unwrap_or(&0) + self.known.get(&user).unwrap_or(&0) / 2
+    }
+
+    /// The room that a backup needs on the disk, and a quarter more, which smaller holders may take.
+    fn backup_reserve(&self) -> u64 {
+        let bytes = self.counted.values().sum::<u64>() + self.known.values().sum::<u64>() / 2;
+        if bytes > BACKUP_ON_DISK_BYTES { bytes + bytes / 4 } else { 0 }
+    }
+
+    /// The part of that which this user must leave.
+    fn backup_reserve_of(&self, user: UserId) -> u64 {
+        let is_much_larger = |other: &UserId| {
+            self.backup_part(*other) / BACKUP_HOLDER_DIVISOR > self.backup_part(user)
+        };
+        match self.backup_reserve() {
+            bytes
+                if bytes > 0
+                    && !self.counted.keys().chain(self.known.keys()).any(is_much_larger) =>
+            {
+                bytes
+            }
+            _ => 0,
+        }
     }
 
     fn share(&self) -> Option<Share> {
         let DiskSample { used, room, .. } = self.sample?;
-        let usable =
-            room.saturating_sub(BASE_RESERVE_BYTES + NEIGHBOUR_RESERVE_BYTES + self.backup_bytes());
-        let usable_max = self.refusal.map_or(u64::MAX, |_| used / 100 * (100 - WARNING_PERCENT));
-        Some(Share::new(Resource::Disk, used, used.saturating_add(usable.min(usable_max))))
+        let usable = room
+            .saturating_sub(BASE_RESERVE_BYTES + NEIGHBOUR_RESERVE_BYTES + self.backup_reserve());
+        Some(Share::new(Resource::Disk, used, used.saturating_add(usable)))
     }
 
     /// `None` if only the next sample can tell. `is_final` judges by this one.
@@ -118,10 +143,9 @@ impl BudgetState {
         let weight = held + CHANGE_WEIGHT * bytes;
         let is_small = weight < SMALL_HOLDER_BYTES;
         let room = if is_small { sample.majority_room } else { sample.least_room };
-        let backup = Some(self.backup_bytes()).filter(|it| counted >= it / BACKUP_HOLDER_DIVISOR);
         let reserve = BASE_RESERVE_BYTES
             + weight.min(NEIGHBOUR_RESERVE_BYTES).max(held / RESERVE_DIVISOR)
-            + backup.filter(|_| demand.held.is_some()).unwrap_or(0);
+            + demand.held.map_or(0, |_| self.backup_reserve_of(demand.user));
         // It is stored twice: in the log and in the state.
         let needed = reserve + 2 * bytes;
         // The other HSMs may have admitted as much.
@@ -130,8 +154,13 @@ impl BudgetState {
         if room >= needed && must_wait && !is_final {
             return None;
         }
+        if is_small && room < FULL_ROOM_BYTES {
+            return Some(Ok(()));
+        }
         if room < needed || must_wait {
-            self.refusal = Some((REFUSAL_SAMPLES, self.counted.values().sum()));
+            if !is_small {
+                self.refusal = Some((REFUSAL_SAMPLES, self.counted.values().sum()));
+            }
             let [room, reserve, held] = [room, reserve, held].map(Quantity::Bytes);
             return Some(Err(format!(
                 "disk space: an HSM's disk has {room} left, and {name}, who holds {held}, must leave {reserve} for deletions, \
@@ -160,8 +189,12 @@ impl DiskBudget {
         verdict.into_inner().or_else(|| lock(&self.state).admit(demand, true)).unwrap_or(Ok(()))
     }
 
+    /// For `status`. After a refusal it is near its limit.
     pub(super) fn share(&self) -> Option<Share> {
-        lock(&self.state).share()
+        let state = lock(&self.state);
+        let share = state.share()?;
+        let limit_max = state.refusal.map_or(u64::MAX, |_| share.used / WARNING_PERCENT * 100);
+        Some(Share { limit: share.limit.min(limit_max), ..share })
     }
 
     pub(super) fn holdings(&self, state: &State) -> BTreeMap<UserId, u64> {
@@ -176,7 +209,9 @@ impl DiskBudget {
 impl Engine {
     /// Takes a new sample. Returns whether [`Self::count_large_values`] is worth its cost now.
     pub fn set_disk_sample(&self, sample: DiskSample) -> bool {
+        let known = self.replicator.state().read().holdings(Resource::Disk);
         let mut budget = lock(&self.shares.disk.state);
+        budget.known = known;
         (budget.sample, budget.unsampled) = (Some(sample), [0, budget.unsampled[0]]);
         // Deletions show only in a new count.
         let counted = budget.counted.values().sum::<u64>();
@@ -250,7 +285,7 @@ mod tests {
             let mut budget = BudgetState { counted, ..budget(room_mib, room_mib) };
             budget.admit(&demand(user, 1000), true) == Some(Ok(()))
         };
-        assert!(is_admitted(1, 540) && !is_admitted(1, 510) && is_admitted(2, 20));
+        assert!(is_admitted(1, 660) && !is_admitted(1, 640) && is_admitted(2, 20));
     }
 
     #[test]
@@ -261,5 +296,6 @@ mod tests {
         assert!(
             !is_admitted(20, 500, MIB) && is_admitted(2, 500, 1000) && !is_admitted(2, 3, 1000)
         );
+        assert!(is_admitted(0, 0, 1000), "a full disk is for replication to judge");
     }
 }

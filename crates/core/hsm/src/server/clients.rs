@@ -69,7 +69,7 @@ impl ClientService {
             return self.turn_away(sequence, message);
         }
         if is_work {
-            slot.shares.processor.take_turn(clock, slot.user(), now);
+            slot.shares.processor.take_turn(clock, slot, now);
         }
         let mut reply = self.connection.handle(request);
         if let Err(message) =

@@ -333,6 +333,11 @@ impl ConnectionSlot {
         self.holder.user.map_or(UserId(0), |(user, _)| user)
     }
 
+    /// How many its user has; 0 without a login.
+    pub(crate) fn connections_of_user(&self) -> u32 {
+        lock(&self.shares.connections.0).held(HolderId::User(self.user())) as u32
+    }
+
     /// Counts the connection for this holder from now on. Call it while a request runs.
     ///
     /// # Errors

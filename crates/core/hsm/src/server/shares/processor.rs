@@ -14,6 +14,7 @@ use strongroom_vault::{State, UserId};
 use strongroom_wire::health::Problem;
 use strongroom_wire::usage::{Resource, ResourceUsage};
 
+use super::connections::ConnectionSlot;
 use crate::lock;
 use crate::os::priority::CORES;
 
@@ -85,17 +86,26 @@ impl UserLoad {
 }
 
 impl TurnState {
-    /// Adds to a user's load. Returns whether the user should wait if the processors are busy.
-    fn charge(&mut self, user: UserId, spent: Duration, now: Instant, cores: u32) -> bool {
+    /// Adds to the load of a user with this many threads. Returns whether the user should wait if the processors are busy.
+    fn charge(
+        &mut self,
+        user: UserId,
+        spent: Duration,
+        now: Instant,
+        cores: u32,
+        threads: u32,
+    ) -> bool {
         let own =
             self.users.entry(user).or_insert(UserLoad { cores: 0.0, reported: now, waiting: 0 });
         (own.cores, own.reported) = (own.at(now) + spent.div_duration_f64(LOAD_DECAY), now);
         let load = own.cores;
         let (mut active, mut least) = (1, load);
+        // Beside many threads, even a busy user gets little.
+        let load_min = LOAD_MIN.min(f64::from(cores) / f64::from(4 * threads.max(1)));
         self.users.retain(|other, it| {
             let age = now.saturating_duration_since(it.reported);
             // Connections without a login may be this user's next ones.
-            if ![user, UserId(0)].contains(other) && age < ACTIVE && it.at(now) >= LOAD_MIN {
+            if ![user, UserId(0)].contains(other) && age < ACTIVE && it.at(now) >= load_min {
                 (active, least) = (active + 1, least.min(it.at(now)));
             }
             age < NOTICE || it.waiting > 0
@@ -116,19 +126,19 @@ impl TurnState {
 
 impl ProcessorTurns {
     /// Call it before each request. Returns when the user's turn has come.
-    pub(crate) fn take_turn(&self, clock: &mut TurnClock, user: UserId, now: Instant) {
+    pub(crate) fn take_turn(&self, clock: &mut TurnClock, slot: &ConnectionSlot, now: Instant) {
         if now.saturating_duration_since(clock.reported) >= clock.interval {
-            self.report_and_wait(clock, user, now);
+            self.report_and_wait(clock, slot.user(), slot.connections_of_user(), now);
         }
     }
 
-    fn report_and_wait(&self, clock: &mut TurnClock, user: UserId, begun: Instant) {
+    fn report_and_wait(&self, clock: &mut TurnClock, user: UserId, threads: u32, begun: Instant) {
         let mut now = begun;
         loop {
             let before = std::mem::replace(clock, TurnClock::at(now));
             let mut state = lock(&self.0);
             let is_ahead =
-                state.charge(user, clock.spent.saturating_sub(before.spent), now, *CORES);
+                state.charge(user, clock.spent.saturating_sub(before.spent), now, *CORES, threads);
             if state.active_users == 1 {
                 clock.interval = LONE_REPORT_INTERVAL;
             }
@@ -174,11 +184,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn user_starved_by_many_threads_counts_as_active() {
+        let (mut state, now) = (TurnState::default(), Instant::now());
+        state.charge(UserId(2), Duration::from_micros(200), now, 2, 1);
+        assert!(!state.charge(UserId(1), Duration::from_millis(90), now, 2, 4));
+        assert!(state.charge(UserId(1), Duration::ZERO, now, 2, 256));
+    }
+
+    #[test]
     fn only_the_heavier_of_two_active_users_is_ahead() {
         let (mut state, start) = (TurnState::default(), Instant::now());
         let ms = Duration::from_millis;
-        let mut is_ahead =
-            |user, spent_ms, at_ms| state.charge(UserId(user), ms(spent_ms), start + ms(at_ms), 2);
+        let mut is_ahead = |user, spent_ms, at_ms| {
+            state.charge(UserId(user), ms(spent_ms), start + ms(at_ms), 2, 4)
+        };
         assert!(!is_ahead(1, 90, 0), "alone");
         assert!(
             !is_ahead(0, 1, 0) && !is_ahead(3, 0, 0) && !is_ahead(1, 1, 0),
