@@ -71,12 +71,12 @@ static void *sign_at_full_speed(void *unused)
     return unused;
 }
 
-/* Often enough that no other thread takes its connection, until the HSM has refused one. */
-static void *sign_whatever_happens(void *unused)
+/* Often enough that no other thread takes its connection. */
+static void *sign_until_told(void *unused)
 {
     CK_SESSION_HANDLE session = open_session(p11);
-    for (int i = 0; i < 8; i++) {
-        *refusals += sign(session) != CKR_OK;
+    while (*refusals == 0) {
+        sign(session);
         usleep(500000);
     }
     return unused;
@@ -177,7 +177,7 @@ static void take(const char *resource)
     CK_SESSION_HANDLE session = start();
     if (strcmp(resource, "connections") == 0) {
         make_key(session);
-        spawn(64, sign_whatever_happens);
+        spawn(64, sign_until_told);
         join(64);
     } else if (strcmp(resource, "session-objects") == 0) {
         store(session, CK_FALSE, 1, 16384);
@@ -224,6 +224,9 @@ static void run_workers(const char *resource, int count)
         }
     }
     close(done[1]);
+    /* The module hides a refused connection, so a byte of input tells of it. */
+    if (strcmp(resource, "connections") == 0)
+        *refusals += read(STDIN_FILENO, &count, 1) >= 0;
     CHECK(read(done[0], &count, 1) == 0);
 }
 

@@ -45,6 +45,9 @@ def neighbour(name, count, pin=BAD_PIN, refusal=None):
     log = Path(f"{name}-{pin[:3]}.log")
     with log.open("w") as errors, subprocess.Popen([os.environ["NEIGHBOUR"], name, str(count)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                                    stderr=errors, env={**os.environ, **environment(pin), "STRONGROOM_LOG": "info"}) as process:
+        if name == "connections":
+            wait_for("an HSM refuses", lambda: any(it.metric("strongroom_hsm_limit_refusals_total") for it in servers), seconds=180)
+            os.write(process.stdin.fileno(), b"\n")
         assert process.stdout.readline(), log.read_text()[-2000:]
         assert refusal is None or refusal in log.read_text(), log.read_text()[-2000:]
         yield
@@ -137,8 +140,7 @@ with case("lone_user_never_waits"):
     assert not problems("prod", "limit-near")
 
 with case("connections"):
-    check("connections", neighbour("connections", 33 * HSMS), "connections", "most by bad (1,")
-    assert sum(server.metric("strongroom_hsm_limit_refusals_total") for server in servers) > 0
+    check("connections", neighbour("connections", 35 * HSMS), "connections", "most by bad (1,")
 
 with case("doctor_names_the_cap"), neighbour("idle", 45 * HSMS):
     cap(1)
