@@ -197,7 +197,7 @@ pub(crate) fn value(handle: u64) -> Result<Vec<u8>> {
     Ok(std::mem::take(&mut *value))
 }
 
-/// The first `max` objects that have all of `attributes`.
+/// The objects that have all of `attributes`.
 pub(crate) fn find(attributes: &[Attribute]) -> Result<Vec<u64>> {
     let (mut search, mut handles) =
         (Search::new(Template { attributes: attributes.to_vec() }), Vec::new());

@@ -16,6 +16,8 @@ const OBJECTS_RESERVE_MAX: u64 = 512;
 pub const KEPT_FOR_ADMINS: u64 = 64;
 /// From this part of a limit on, `status` has a problem.
 pub const WARNING_PERCENT: u64 = 80;
+/// With less room than this, something other than the users has filled a disk.
+pub const FULL_DISK_ROOM_BYTES: u64 = 1 << 20;
 /// A server whose disk is short of room makes a backup of up to this size in memory.
 pub const IN_MEMORY_BACKUP_BYTES_MAX: u64 = 256 << 20;
 /// The holders that a problem names.
@@ -120,7 +122,7 @@ impl Resource {
 
 /// One holder's part of a resource.
 #[derive(Clone, Copy, Debug)]
-pub struct Share {
+pub struct ResourceShare {
     /// The resource.
     pub resource: Resource,
     /// How much there is.
@@ -135,7 +137,7 @@ pub struct Share {
     pub cap_percent: Option<u32>,
 }
 
-impl Share {
+impl ResourceShare {
     /// The share of a holder without a cap that has nothing yet.
     #[must_use]
     pub fn new(resource: Resource, used: u64, limit: u64) -> Self {
@@ -208,12 +210,12 @@ pub struct ResourceUsage {
 
 /// A user, an address or a gateway's caller, and how much of a resource it holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct ResourceHolder {
     /// Its name, fit for a terminal.
     pub name: String,
     /// How much it holds.
     pub held: u64,
-    /// As in [`Share`].
+    /// As in [`ResourceShare`].
     pub cap_percent: Option<u32>,
 }
 
@@ -232,19 +234,19 @@ impl ResourceUsage {
 
     /// The problem if it is near its limit, or else if a holder is near its cap. `place` names the HSM or the gateway.
     #[must_use]
-    pub fn problem(&self, place: &str, mut holders: Vec<Holder>) -> Option<Problem> {
+    pub fn problem(&self, place: &str, mut holders: Vec<ResourceHolder>) -> Option<Problem> {
         let resource = self.resource();
         let [_, what, cure] = resource.texts();
         let place = if resource.is_of_cluster() { "the cluster" } else { place };
         let is_near_limit = self.is_near_limit();
-        let is_near_cap = |it: &Holder| {
+        let is_near_cap = |it: &ResourceHolder| {
             it.cap_percent.is_some_and(|percent| is_near(it.held, cap(self.limit, percent)))
         };
         holders.retain(|it| it.held > 0 && (is_near_limit || is_near_cap(it)));
         holders.sort_by(|one, other| {
             other.held.cmp(&one.held).then_with(|| one.name.cmp(&other.name))
         });
-        let shown = |it: &Holder| {
+        let shown = |it: &ResourceHolder| {
             let cap = it.cap_percent.map(|percent| format!(", capped at {percent} %"));
             format!("{} ({}{})", it.name, resource.quantity(it.held), cap.unwrap_or_default())
         };
@@ -295,7 +297,7 @@ mod tests {
 
     /// How much a holder gets that takes one at a time, when others have `taken` of 2,048.
     fn fill(taken: u64, cap_percent: Option<u32>) -> u64 {
-        let share = |held| Share {
+        let share = |held| ResourceShare {
             resource: Resource::Connections,
             limit: 2048,
             kept: 0,
@@ -316,8 +318,11 @@ mod tests {
 
     #[test]
     fn problem_begins_at_80_percent_and_names_three_holders() {
-        let holder =
-            |(name, held): (&str, u64)| Holder { name: name.to_owned(), held, cap_percent: None };
+        let holder = |(name, held): (&str, u64)| ResourceHolder {
+            name: name.to_owned(),
+            held,
+            cap_percent: None,
+        };
         let holders = || [("a", 1), ("b", 500), ("c", 200), ("d", 99)].map(holder).to_vec();
         let problem =
             |used| ResourceUsage::new(Resource::Logins, used, 1000).problem("hsm-1", holders());
@@ -334,7 +339,7 @@ mod tests {
     #[test]
     fn holder_near_its_cap_is_a_notice() {
         let problem = |held| {
-            let holder = Holder { name: "a".to_owned(), held, cap_percent: Some(10) };
+            let holder = ResourceHolder { name: "a".to_owned(), held, cap_percent: Some(10) };
             ResourceUsage::new(Resource::Logins, held, 1000).problem("hsm-1", vec![holder])
         };
         assert_eq!(

@@ -7,14 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use strongroom_wire::usage::FULL_DISK_ROOM_BYTES;
 use tokio::time::Instant;
 
 use crate::lock;
 
 /// A peer's report holds this long. Distance probes renew it sooner.
 const REPORT_LIFETIME: Duration = Duration::from_secs(15);
-/// Another program has filled a disk with less room than this. The cluster goes on without that member.
-const FULL_BYTES: u64 = 1 << 20;
 
 /// The bytes that the members' stores can still take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +44,14 @@ impl DiskRoomTracker {
         let of_peer = |(_, difference): &(Instant, i128)| {
             (i128::from(own) + difference).clamp(0, u64::MAX.into()) as u64
         };
+        // The cluster goes on without a member whose disk is full.
         let mut rooms = Vec::from_iter(
-            state.differences.values().map(of_peer).chain([own]).filter(|it| *it >= FULL_BYTES),
+            state
+                .differences
+                .values()
+                .map(of_peer)
+                .chain([own])
+                .filter(|it| *it >= FULL_DISK_ROOM_BYTES),
         );
         rooms.sort_unstable_by(|one, other| other.cmp(one));
         ClusterRoom {

@@ -61,7 +61,7 @@ pub use masking::backup_check::MaskedObjectChecker;
 pub use masking::secrets::{EngineSecrets, EpochSecrets};
 pub use options::{Clock, Options, PasswordCost};
 pub use shares::disk::DiskSample;
-pub use shares::low_priority::{LowPriority, Priority};
+pub use shares::low_priority::{LowPriority, SlowWorkPriority};
 pub use shares::{ConnectionHolder, holders};
 
 /// Locks `mutex`, even if a thread panicked while it held it.

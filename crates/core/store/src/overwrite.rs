@@ -20,18 +20,22 @@ pub(crate) struct OverwriteBudget<'a> {
     deleted_bytes: u64,
     /// Measured when it is first needed.
     bytes_max: Option<u64>,
-    is_exhausted: bool,
 }
 
 impl<'a> OverwriteBudget<'a> {
     pub(crate) fn new(connection: &'a Connection) -> Self {
-        Self { connection, deleted_bytes: 0, bytes_max: None, is_exhausted: false }
+        Self { connection, deleted_bytes: 0, bytes_max: None }
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.bytes_max.is_some_and(|max| self.deleted_bytes > max)
     }
 
     /// Call it before rows of this size are deleted.
     pub(crate) fn charge(&mut self, bytes: u64) -> Result<(), Error> {
+        let was_exhausted = self.is_exhausted();
         self.deleted_bytes += bytes;
-        if self.is_exhausted || self.deleted_bytes <= ALWAYS_BYTES {
+        if was_exhausted || self.deleted_bytes <= ALWAYS_BYTES {
             return Ok(());
         }
         let bytes_max = *self.bytes_max.get_or_insert_with(|| {
@@ -40,7 +44,6 @@ impl<'a> OverwriteBudget<'a> {
             free.saturating_sub(KEPT_FREE_BYTES) / 4
         });
         if self.deleted_bytes > bytes_max {
-            self.is_exhausted = true;
             self.connection.execute_batch("PRAGMA secure_delete = FAST")?;
         }
         Ok(())
@@ -49,7 +52,7 @@ impl<'a> OverwriteBudget<'a> {
 
 impl Drop for OverwriteBudget<'_> {
     fn drop(&mut self) {
-        if self.is_exhausted
+        if self.is_exhausted()
             && let Err(error) = self.connection.execute_batch("PRAGMA secure_delete = ON")
         {
             tracing::warn!(%error, "deleted rows are not overwritten until the next start");

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_wire::usage::{KEPT_FOR_ADMINS, Resource, Share};
+use strongroom_wire::usage::{KEPT_FOR_ADMINS, Resource, ResourceShare};
 
 use crate::lifecycle::LifecycleCommand;
 use crate::limits::{
@@ -22,7 +22,7 @@ const FREE_AMENDMENT_BYTES_MAX: u64 = 256;
 
 /// What a command adds to one crypto user's holdings. A command that frees room or takes a right away adds nothing.
 #[derive(Clone, Debug, Default)]
-pub struct Growth {
+pub struct UsageIncrease {
     /// The classes of its new token objects.
     classes: Vec<u64>,
     record_bytes: u64,
@@ -34,7 +34,7 @@ pub struct Growth {
     pub is_amendment: bool,
 }
 
-impl Growth {
+impl UsageIncrease {
     fn of_objects<'a>(objects: impl IntoIterator<Item = &'a NewObject>) -> (Option<UserId>, Self) {
         let (mut owner, mut growth) = (None, Self::default());
         for object in objects {
@@ -59,22 +59,25 @@ impl ObjectMetadata {
 impl State {
     /// The crypto user for whom a command runs, and what it adds.
     #[must_use]
-    pub fn growth(&self, actor: Actor, command: &Command) -> Option<(&User, Growth)> {
+    pub fn growth(&self, actor: Actor, command: &Command) -> Option<(&User, UsageIncrease)> {
         let sender = self.principal(actor).ok()?.user();
-        let on_disk = |disk_bytes| (sender, Growth { disk_bytes, ..Growth::default() });
-        let login = Growth { logins: 1, ..Growth::default() };
+        let on_disk =
+            |disk_bytes| (sender, UsageIncrease { disk_bytes, ..UsageIncrease::default() });
+        let login = UsageIncrease { logins: 1, ..UsageIncrease::default() };
         let (user, growth) = match command {
             Command::Approved { command, .. } | Command::Requested { command, .. } => {
                 return self.growth(actor, command);
             }
             Command::CreateObjects { objects } | Command::CreateShared { objects, .. } => {
-                Growth::of_objects(objects)
+                UsageIncrease::of_objects(objects)
             }
-            Command::RotateKeys { keys } => Growth::of_objects(keys.iter().map(|(_, it)| it)),
-            Command::InsertObject { object, .. } => Growth::of_objects([object]),
+            Command::RotateKeys { keys } => {
+                UsageIncrease::of_objects(keys.iter().map(|(_, it)| it))
+            }
+            Command::InsertObject { object, .. } => UsageIncrease::of_objects([object]),
             Command::Lifecycle(command) => match &**command {
                 LifecycleCommand::InsertVersions { versions, .. } => {
-                    Growth::of_objects(versions.iter().map(|it| &it.0))
+                    UsageIncrease::of_objects(versions.iter().map(|it| &it.0))
                 }
                 _ => return None,
             },
@@ -92,15 +95,15 @@ impl State {
                 (Some(UserId(self.binding(verified.binding)?.user)), login)
             }
             Command::GenerateToken { .. } => {
-                (sender, Growth { quorum_tokens: 1, ..Growth::default() })
+                (sender, UsageIncrease { quorum_tokens: 1, ..UsageIncrease::default() })
             }
             _ => return None,
         };
         Some((self.user(user?).filter(|it| it.role == Role::CryptoUser)?, growth))
     }
 
-    fn record_growth(&self, owner: UserId, transaction: &RecordTransaction) -> Growth {
-        let (_, mut growth) = Growth::of_objects(
+    fn record_growth(&self, owner: UserId, transaction: &RecordTransaction) -> UsageIncrease {
+        let (_, mut growth) = UsageIncrease::of_objects(
             transaction.puts.iter().flat_map(|put| &put.add).map(|key| &key.object),
         );
         let added = |put: &RecordWrite| {
@@ -122,19 +125,23 @@ impl State {
                 .iter()
                 .all(|put| self.user_records.named(owner, &put.name).is_some());
         let is_free = growth.is_amendment && growth.record_bytes <= FREE_AMENDMENT_BYTES_MAX;
-        if is_free { Growth::default() } else { growth }
+        if is_free { UsageIncrease::default() } else { growth }
     }
 
     /// The first share that does not allow this growth, and the amount. `apply` refuses what is over a hard limit.
     #[must_use]
-    pub fn exceeded_share(&self, user: &User, growth: &Growth) -> Option<(Share, u64)> {
+    pub fn exceeded_share(
+        &self,
+        user: &User,
+        growth: &UsageIncrease,
+    ) -> Option<(ResourceShare, u64)> {
         // Admins hold no objects, so a cluster's only crypto user needs to leave none.
         let has_neighbours =
             || self.users().any(|it| it.role == Role::CryptoUser && it.id != user.id);
         let objects = self.object_limits().map(|limit| {
             let more = growth.classes.iter().filter(|class| (limit.counts)(**class)).count();
             (
-                Share::new(
+                ResourceShare::new(
                     Resource::TokenObjects,
                     self.objects.count(limit.counts) as u64,
                     limit.max as u64,
@@ -152,8 +159,10 @@ impl State {
             .filter(|(_, more)| *more > 0)
             .filter_map(|(resource, more)| Some((self.share(resource)?, more)));
         objects.chain(others).find_map(|(share, more)| {
-            let share =
-                Share { cap_percent: user.cap_percent.filter(|_| !growth.is_amendment), ..share };
+            let share = ResourceShare {
+                cap_percent: user.cap_percent.filter(|_| !growth.is_amendment),
+                ..share
+            };
             // `apply` lets existing records grow beyond the limit.
             let is_for_apply =
                 share.used + more > share.limit && share.resource != Resource::Records;
@@ -162,13 +171,13 @@ impl State {
             }
             let held =
                 self.holdings(share.resource).get(&user.id).map_or(0, |held| share.used.min(*held));
-            let share = Share { held, ..share };
+            let share = ResourceShare { held, ..share };
             let is_shared = || {
                 !matches!(share.resource, Resource::TokenObjects | Resource::Records)
                     || has_neighbours()
             };
             let judged =
-                if growth.is_amendment { Share { held: held / 2, ..share } } else { share };
+                if growth.is_amendment { ResourceShare { held: held / 2, ..share } } else { share };
             (share.exceeds_cap(more) || (!judged.allows(more) && is_shared()))
                 .then_some((share, more))
         })
@@ -176,7 +185,7 @@ impl State {
 
     /// The use and the limit of a resource; `None` if the state does not have it.
     #[must_use]
-    pub fn share(&self, resource: Resource) -> Option<Share> {
+    pub fn share(&self, resource: Resource) -> Option<ResourceShare> {
         let (used, limit) = match resource {
             Resource::Logins => (self.logins.len(), LOGINS_MAX),
             Resource::Records => (self.user_records.weight_bytes(), USER_RECORDS_BYTES_MAX),
@@ -189,7 +198,7 @@ impl State {
             _ => return None,
         };
         let kept = if resource == Resource::Logins { KEPT_FOR_ADMINS } else { 0 };
-        Some(Share { kept, ..Share::new(resource, used as u64, limit as u64) })
+        Some(ResourceShare { kept, ..ResourceShare::new(resource, used as u64, limit as u64) })
     }
 
     /// What each user holds of a resource of the state. For the disk, that leaves out the values of large objects.

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex};
 
 use strongroom_wire::health::Problem;
 use strongroom_wire::limits::GATEWAY_CONNECTIONS_MAX;
-use strongroom_wire::usage::{Holder, KEPT_FOR_ADMINS, Resource, ResourceUsage, Share};
+use strongroom_wire::usage::{
+    KEPT_FOR_ADMINS, Resource, ResourceHolder, ResourceShare, ResourceUsage,
+};
 
 use crate::lock;
 
@@ -38,8 +40,9 @@ impl ConnectionCounts {
         let (used, kept) =
             if is_caller { (self.of_callers, KEPT_FOR_ADMINS) } else { (self.all, 0) };
         let held = self.by_holder.get(holder).copied().unwrap_or(0);
-        let share = Share::new(Resource::GatewayConnections, used, GATEWAY_CONNECTIONS_MAX.into());
-        if !(Share { held, kept, ..share }).allows(1) {
+        let share =
+            ResourceShare::new(Resource::GatewayConnections, used, GATEWAY_CONNECTIONS_MAX.into());
+        if !(ResourceShare { held, kept, ..share }).allows(1) {
             self.refusals += 1;
             return false;
         }
@@ -84,7 +87,7 @@ impl CallerConnections {
                 HolderId::Address(address) => format!("{address} without credentials"),
                 HolderId::Caller(name) => strongroom_files::escape::line(name).into_owned(),
             };
-            Holder { name, held: *held, cap_percent: None }
+            ResourceHolder { name, held: *held, cap_percent: None }
         };
         let holders = lock(&self.0).by_holder.iter().map(holder).collect();
         usage.problem(&format!("the {protocol} gateway"), holders)

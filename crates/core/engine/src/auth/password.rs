@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 use crate::error::{Error, bail};
 use crate::options::PasswordCost;
 use crate::shares::fair_queue::{FairQueue, QueuePermit};
-use crate::shares::low_priority::{LowPriority, Priority};
+use crate::shares::low_priority::{LowPriority, SlowWorkPriority};
 
 /// Bytes of a salt.
 const SALT_BYTES: usize = 16;
@@ -152,7 +152,8 @@ impl HashPermit<'_> {
                 .map(HashAlgorithm::Argon2id)
                 .map_err(|_| Error::Bug("argon2 parameters"))?,
         };
-        let hash = priority.call("password", Priority::Low, || function.hash(password, salt))?;
+        let hash =
+            priority.call("password", SlowWorkPriority::Low, || function.hash(password, salt))?;
         let salt = SaltString::encode_b64(salt).map_err(|_| Error::Bug("salt"))?;
         let (algorithm, version, params) = function.described()?;
         let text = PasswordHash {
@@ -175,7 +176,7 @@ impl HashPermit<'_> {
         Ok(self
             .hasher
             .priority
-            .call("password", Priority::Low, || compare(password, verifier, None))?
+            .call("password", SlowWorkPriority::Low, || compare(password, verifier, None))?
             != PasswordMatch::Neither)
     }
 
@@ -195,7 +196,7 @@ impl HashPermit<'_> {
             Some(current) => self
                 .hasher
                 .priority
-                .call("password", Priority::Low, || compare(password, current, previous)),
+                .call("password", SlowWorkPriority::Low, || compare(password, current, previous)),
             None => self.verifier(password).map(|_| PasswordMatch::Neither),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use strongroom_vault::Handle;
 use strongroom_wire::limits::{HSM_SESSION_BYTES_MAX, HSM_SESSION_OBJECTS_MAX};
-use strongroom_wire::usage::{Resource, Share};
+use strongroom_wire::usage::{Resource, ResourceShare};
 
 use crate::connection::Connection;
 use crate::error::Error;
@@ -67,12 +67,12 @@ impl ObjectBudget {
         }
     }
 
-    pub(crate) fn share(&self, resource: Resource) -> Share {
+    pub(crate) fn share(&self, resource: Resource) -> ResourceShare {
         let limit = ObjectLoad {
             count: HSM_SESSION_OBJECTS_MAX as u64,
             bytes: HSM_SESSION_BYTES_MAX as u64,
         };
-        Share::new(resource, self.load().amount(resource), limit.amount(resource))
+        ResourceShare::new(resource, self.load().amount(resource), limit.amount(resource))
     }
 
     pub(super) fn add(&self, load: ObjectLoad) {
@@ -118,20 +118,21 @@ impl Connection {
         &self,
         load: ObjectLoad,
         cap_percent: Option<u32>,
-        allows: impl Fn(Share, u64) -> bool,
+        allows: impl Fn(ResourceShare, u64) -> bool,
     ) -> Result<(), Error> {
         let (engine, user) = (&self.engine, self.user_id());
         let exceeded = || {
             [Resource::SessionObjects, Resource::SessionBytes].into_iter().find_map(|resource| {
                 let (share, more) = (
-                    Share { cap_percent, ..engine.clients.share(resource) },
+                    ResourceShare { cap_percent, ..engine.clients.share(resource) },
                     load.amount(resource),
                 );
                 if more == 0 || share.is_far_from_limit(more) {
                     return None;
                 }
                 let held = engine.clients.holdings(resource).get(&user).copied().unwrap_or(0);
-                Some((Share { held, ..share }, more)).filter(|(share, _)| !allows(*share, more))
+                Some((ResourceShare { held, ..share }, more))
+                    .filter(|(share, _)| !allows(*share, more))
             })
         };
         let exceeded = exceeded().and_then(|_| {
@@ -145,6 +146,6 @@ impl Connection {
 }
 
 /// With a quarter more room, for the objects of a failed HSM.
-fn with_overflow(share: Share) -> Share {
-    Share { limit: share.limit + share.limit / 4, ..share }
+fn with_overflow(share: ResourceShare) -> ResourceShare {
+    ResourceShare { limit: share.limit + share.limit / 4, ..share }
 }

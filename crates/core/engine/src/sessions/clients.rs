@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use strongroom_vault::{ClientId, Handle, LoginId, UserId};
-use strongroom_wire::usage::{Resource, Share};
+use strongroom_wire::usage::{Resource, ResourceShare};
 
 use crate::lock;
 use crate::sessions::budget::ObjectBudget;
@@ -79,7 +79,7 @@ impl ClientTable {
     }
 
     /// The use and the limit of session objects, or of their bytes.
-    pub(crate) fn share(&self, resource: Resource) -> Share {
+    pub(crate) fn share(&self, resource: Resource) -> ResourceShare {
         self.budget.share(resource)
     }
 

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use strongroom_vault::usage::Growth;
+use strongroom_vault::usage::UsageIncrease;
 use strongroom_vault::{Handle, ObjectId, State, User, UserId, WaitCondition};
 use strongroom_wire::limits::Quantity;
 use strongroom_wire::usage::{
-    IN_MEMORY_BACKUP_BYTES_MAX, RESERVE_DIVISOR, Resource, ResourceUsage, Share, WARNING_PERCENT,
+    FULL_DISK_ROOM_BYTES, IN_MEMORY_BACKUP_BYTES_MAX, RESERVE_DIVISOR, Resource, ResourceShare,
+    ResourceUsage, WARNING_PERCENT,
 };
 
 use crate::engine::Engine;
@@ -33,8 +34,6 @@ const BACKUP_ON_DISK_BYTES: u64 = IN_MEMORY_BACKUP_BYTES_MAX / 2;
 const BACKUP_HOLDER_DIVISOR: u64 = 8;
 /// The samples for which `status` tells of a refusal, although purging the log has made some room since.
 const REFUSAL_SAMPLES: u32 = 60;
-/// With less room, something else has filled the disks. Replication knows sooner than a sample when that is over.
-const FULL_ROOM_BYTES: u64 = MIB;
 /// How long a change waits for samples that show its user's earlier changes.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -83,7 +82,7 @@ pub(super) struct DiskDemand {
 }
 
 impl DiskDemand {
-    pub(super) fn new(state: &State, user: &User, growth: &Growth) -> Self {
+    pub(super) fn new(state: &State, user: &User, growth: &UsageIncrease) -> Self {
         Self {
             user: user.id,
             name: user.name.clone(),
@@ -109,25 +108,18 @@ impl BudgetState {
 
     /// The part of that which this user must leave.
     fn backup_reserve_of(&self, user: UserId) -> u64 {
-        let is_much_larger = |other: &UserId| {
-            self.backup_part(*other) / BACKUP_HOLDER_DIVISOR > self.backup_part(user)
-        };
-        match self.backup_reserve() {
-            bytes
-                if bytes > 0
-                    && !self.counted.keys().chain(self.known.keys()).any(is_much_larger) =>
-            {
-                bytes
-            }
-            _ => 0,
-        }
+        let (reserve, own) = (self.backup_reserve(), self.backup_part(user));
+        let mut users = self.counted.keys().chain(self.known.keys());
+        let is_exempt =
+            reserve == 0 || users.any(|it| self.backup_part(*it) / BACKUP_HOLDER_DIVISOR > own);
+        if is_exempt { 0 } else { reserve }
     }
 
-    fn share(&self) -> Option<Share> {
+    fn share(&self) -> Option<ResourceShare> {
         let DiskSample { used, room, .. } = self.sample?;
         let usable = room
             .saturating_sub(BASE_RESERVE_BYTES + NEIGHBOUR_RESERVE_BYTES + self.backup_reserve());
-        Some(Share::new(Resource::Disk, used, used.saturating_add(usable)))
+        Some(ResourceShare::new(Resource::Disk, used, used.saturating_add(usable)))
     }
 
     /// `None` if only the next sample can tell. `is_final` judges by this one.
@@ -136,7 +128,7 @@ impl BudgetState {
         let DiskDemand { name, bytes, cap_percent, .. } = demand;
         let counted = self.counted.get(&demand.user).copied().unwrap_or(0);
         let held = demand.held.map_or(0, |it| it + counted);
-        let share = Share { held, cap_percent: *cap_percent, ..share };
+        let share = ResourceShare { held, cap_percent: *cap_percent, ..share };
         if share.exceeds_cap(*bytes) {
             return Some(Err(share.refusal(name, *bytes)));
         }
@@ -154,7 +146,8 @@ impl BudgetState {
         if room >= needed && must_wait && !is_final {
             return None;
         }
-        if is_small && room < FULL_ROOM_BYTES {
+        // Replication knows sooner than a sample when a full disk has room again.
+        if is_small && room < FULL_DISK_ROOM_BYTES {
             return Some(Ok(()));
         }
         if room < needed || must_wait {
@@ -190,11 +183,11 @@ impl DiskBudget {
     }
 
     /// For `status`. After a refusal it is near its limit.
-    pub(super) fn share(&self) -> Option<Share> {
+    pub(super) fn share(&self) -> Option<ResourceShare> {
         let state = lock(&self.state);
         let share = state.share()?;
         let limit_max = state.refusal.map_or(u64::MAX, |_| share.used / WARNING_PERCENT * 100);
-        Some(Share { limit: share.limit.min(limit_max), ..share })
+        Some(ResourceShare { limit: share.limit.min(limit_max), ..share })
     }
 
     pub(super) fn holdings(&self, state: &State) -> BTreeMap<UserId, u64> {

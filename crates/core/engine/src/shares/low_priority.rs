@@ -15,7 +15,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How far below signatures slow work runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Priority {
+pub enum SlowWorkPriority {
     /// It costs other requests little, and still ends under full load.
     Low,
     /// It gets little but idle time.
@@ -26,7 +26,7 @@ pub enum Priority {
 #[derive(Clone, Copy)]
 pub struct LowPriority {
     /// Calls the function once at that priority, and returns when it has ended. The text names the work.
-    pub run: fn(&str, Priority, &(dyn Fn() + Sync)),
+    pub run: fn(&str, SlowWorkPriority, &(dyn Fn() + Sync)),
     /// How many slow operations may run at once, beside one of each further user.
     pub concurrency: usize,
 }
@@ -41,7 +41,7 @@ impl LowPriority {
     pub(crate) fn call<T: Send>(
         self,
         name: &str,
-        priority: Priority,
+        priority: SlowWorkPriority,
         work: impl Fn() -> T + Sync,
     ) -> T {
         let result = Mutex::new(None);
@@ -72,19 +72,19 @@ impl SlowWorkQueue {
     }
 
     pub(crate) fn run<T: Send>(&self, user: UserId, work: impl Fn() -> T + Sync) -> T {
-        self.run_or(Priority::Low, user, work)
+        self.run_or(SlowWorkPriority::Low, user, work)
     }
 
     /// `without_place` is the priority of work that has waited in vain.
     fn run_or<T: Send>(
         &self,
-        without_place: Priority,
+        without_place: SlowWorkPriority,
         user: UserId,
         work: impl Fn() -> T + Sync,
     ) -> T {
         *lock(&self.pending).entry(user).or_default() += 1;
         let permit = self.places.acquire(user, QUEUE_TIMEOUT);
-        let priority = if permit.is_some() { Priority::Low } else { without_place };
+        let priority = if permit.is_some() { SlowWorkPriority::Low } else { without_place };
         let result = self.priority.call("slow-work", priority, work);
         lock(&self.pending).entry(user).and_modify(|count| *count -= 1);
         result
@@ -110,8 +110,8 @@ impl Connection {
     /// Runs work that may take many seconds. On a local HSM it yields to the user's other programs too.
     pub(crate) fn run_long<T: Send>(&self, work: impl Fn() -> T + Sync) -> T {
         match self.channel.local {
-            true => self.engine.slow_work.priority.call("slow-work", Priority::Low, work),
-            false => self.engine.slow_work.run_or(Priority::Lowest, self.user_id(), work),
+            true => self.engine.slow_work.priority.call("slow-work", SlowWorkPriority::Low, work),
+            false => self.engine.slow_work.run_or(SlowWorkPriority::Lowest, self.user_id(), work),
         }
     }
 }

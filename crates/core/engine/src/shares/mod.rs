@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use strongroom_vault::{Actor, ClientId, Entry, LoginId, Role, State, UserId};
 use strongroom_wire::health::Problem;
 use strongroom_wire::limits::{CLIENT_MEMORY_MS_MIN, REMEMBERED_CLIENTS_MAX};
-use strongroom_wire::usage::{Holder, Resource, ResourceUsage, Share};
+use strongroom_wire::usage::{Resource, ResourceHolder, ResourceShare, ResourceUsage};
 
 use self::disk::DiskBudget;
 use crate::connection::Connection;
@@ -61,8 +61,8 @@ impl Connection {
 
 /// These holdings with their users' names and caps.
 #[must_use]
-pub fn holders(state: &State, holdings: BTreeMap<UserId, u64>) -> Vec<Holder> {
-    let holder = |(id, held)| Holder {
+pub fn holders(state: &State, holdings: BTreeMap<UserId, u64>) -> Vec<ResourceHolder> {
+    let holder = |(id, held)| ResourceHolder {
         name: name_of(state, id).to_owned(),
         held,
         cap_percent: state.user(id).and_then(|user| user.cap_percent),
@@ -112,13 +112,17 @@ impl Engine {
         let user = state.login(login).and_then(|login| state.user(login.user));
         let Some(user) = user.filter(|user| user.role == Role::CryptoUser) else { return Ok(()) };
         let held = self.changing_programs().get(&user.id).copied().unwrap_or(0);
-        let share = Share { held, cap_percent: user.cap_percent, ..self.program_share(state) };
+        let share =
+            ResourceShare { held, cap_percent: user.cap_percent, ..self.program_share(state) };
         // A change that adds nothing may be one that takes a right away, so it can use most of the reserve.
         let grows = state
             .growth(entry.actor, &entry.command)
             .is_some_and(|(_, it)| it.disk_bytes > 0 && !it.is_amendment);
-        let judged =
-            if grows { share } else { Share { held: held / 4, cap_percent: None, ..share } };
+        let judged = if grows {
+            share
+        } else {
+            ResourceShare { held: held / 4, cap_percent: None, ..share }
+        };
         if !judged.allows(1) && share.used < share.limit {
             return Err(self.over_share(state, user.id, share, 1));
         }
@@ -126,9 +130,9 @@ impl Engine {
         Ok(())
     }
 
-    fn program_share(&self, state: &State) -> Share {
+    fn program_share(&self, state: &State) -> ResourceShare {
         let used = state.recent_clients((self.clock)());
-        Share::new(Resource::ChangingPrograms, used as u64, REMEMBERED_CLIENTS_MAX as u64)
+        ResourceShare::new(Resource::ChangingPrograms, used as u64, REMEMBERED_CLIENTS_MAX as u64)
     }
 
     /// Those that have come through this HSM.
@@ -144,7 +148,13 @@ impl Engine {
     }
 
     /// The error for a user who may not take `more`.
-    pub(crate) fn over_share(&self, state: &State, user: UserId, share: Share, more: u64) -> Error {
+    pub(crate) fn over_share(
+        &self,
+        state: &State,
+        user: UserId,
+        share: ResourceShare,
+        more: u64,
+    ) -> Error {
         self.count_refusal(share.resource, share.refusal(name_of(state, user), more))
     }
 
@@ -191,7 +201,7 @@ impl Engine {
         &self,
         state: &State,
         resource: Resource,
-    ) -> Option<(Share, Option<BTreeMap<UserId, u64>>)> {
+    ) -> Option<(ResourceShare, Option<BTreeMap<UserId, u64>>)> {
         let (share, holdings) = match resource {
             Resource::SessionObjects | Resource::SessionBytes => {
                 (self.clients.share(resource), self.clients.holdings(resource))
@@ -200,7 +210,7 @@ impl Engine {
             Resource::Disk => (self.shares.disk.share()?, self.shares.disk.holdings(state)),
             Resource::SlowOperations => {
                 let (limit, holdings) = self.slow_work.backlog();
-                (Share::new(resource, holdings.values().sum(), limit), holdings)
+                (ResourceShare::new(resource, holdings.values().sum(), limit), holdings)
             }
             _ => return Some((state.share(resource)?, None)),
         };

@@ -80,7 +80,7 @@ pub(crate) struct Hsm {
     pub(crate) transport: Option<Arc<PeerTransport>>,
     /// The connections of its clients.
     pub(crate) clients: Arc<ConnectionRegistry>,
-    pub(crate) shares: Arc<crate::server::shares::Shares>,
+    pub(crate) shares: Arc<crate::server::shares::SharedResources>,
     path: PathBuf,
     /// The data folder's lock, until the store has it. Held while the membership state changes.
     folder: Mutex<Option<DataDirectory>>,

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use strongroom_engine::{LowPriority, Priority};
+use strongroom_engine::{LowPriority, SlowWorkPriority};
 
 /// The nice value of slow work, relative to signatures. Under full load it gets about a tenth of a signing thread's time:
 /// it costs the others little, and still ends.
@@ -21,10 +21,11 @@ pub(crate) fn low_priority() -> LowPriority {
 }
 
 /// Runs `work` on a thread of its own, because a thread cannot raise its priority again.
-fn run(name: &str, priority: Priority, work: &(dyn Fn() + Sync)) {
+fn run(name: &str, priority: SlowWorkPriority, work: &(dyn Fn() + Sync)) {
     let at_low_priority = || {
         // If that fails, it runs at normal priority.
-        let _ = rustix::process::nice(if priority == Priority::Low { NICE } else { NICE_MAX });
+        let _ =
+            rustix::process::nice(if priority == SlowWorkPriority::Low { NICE } else { NICE_MAX });
         work();
     };
     std::thread::scope(|scope| {
@@ -46,7 +47,7 @@ mod tests {
     fn work_runs_at_a_lower_priority_and_the_caller_keeps_its_own() {
         let niceness = || rustix::process::getpriority_process(None).unwrap();
         let (before, during) = (niceness(), AtomicI32::new(i32::MIN));
-        run("test", Priority::Low, &|| during.store(niceness(), Ordering::Relaxed));
+        run("test", SlowWorkPriority::Low, &|| during.store(niceness(), Ordering::Relaxed));
         assert_eq!(during.into_inner(), (before + NICE).min(19));
         assert_eq!(niceness(), before);
     }

@@ -7,11 +7,11 @@ use std::path::Path;
 
 use strongroom_wire::limits::{LIMITS, Limit, Quantity};
 
-use self::Check::{Elsewhere, Probe, Untested};
+use self::LimitTest::{Elsewhere, Probe, Untested};
 use crate::support::Refused;
 
 /// How a limit is tested.
-enum Check {
+enum LimitTest {
     /// On a new HSM, it uses this amount, and then reads it back or undoes it. After a refusal it checks the recovery.
     Probe(fn(usize) -> Result<(), Refused>),
     /// By the test or case of this name in this file.
@@ -25,7 +25,7 @@ const SHARES: &str = "crates/core/engine/tests/engine/limits/shares.rs";
 const DELETION: &str = "crates/core/vault/src/testing/deletion.rs";
 const DECISIONS: &str = "crates/core/engine/tests/engine/requests/decisions.rs";
 
-fn check(limit: &Limit) -> Check {
+fn check(limit: &Limit) -> LimitTest {
     match limit.name {
         "LABEL_BYTES_MAX" => Probe(probes::label),
         "ID_BYTES_MAX" => Probe(probes::id),

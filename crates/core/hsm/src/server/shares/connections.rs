@@ -15,9 +15,11 @@ use std::time::Instant;
 use strongroom_engine::ConnectionHolder;
 use strongroom_vault::{ClientId, LoginId, Role, UserId};
 use strongroom_wire::limits::{CONNECTIONS_MAX, SPARE_CONNECTION_MS_MAX};
-use strongroom_wire::usage::{Holder, KEPT_FOR_ADMINS, Resource, ResourceUsage, Share};
+use strongroom_wire::usage::{
+    KEPT_FOR_ADMINS, Resource, ResourceHolder, ResourceShare, ResourceUsage,
+};
 
-use super::Shares;
+use super::SharedResources;
 use crate::lock;
 use crate::net::link::Socket;
 
@@ -46,17 +48,19 @@ enum HolderId {
     Refused(IpAddr),
 }
 
-struct Activity {
+struct ConnectionActivity {
     socket: Arc<Socket>,
     /// Or [`BUSY`] or [`CLOSED`].
     idle_since_ms: AtomicU64,
 }
 
+type ClientLogin = (ClientId, Option<LoginId>);
+
 struct TableEntry {
-    activity: Arc<Activity>,
+    activity: Arc<ConnectionActivity>,
     holder: HolderId,
     /// As in [`ConnectionHolder`].
-    client: Option<(ClientId, Option<LoginId>)>,
+    client: Option<ClientLogin>,
     /// Its client has yet to learn that, and may lose this connection even if it is the last.
     has_login_ended: bool,
 }
@@ -100,13 +104,19 @@ impl TableState {
     ///
     /// # Errors
     /// Its share, if that is not enough.
-    fn make_room(&mut self, holder: HolderId, terms: Share, now_ms: u64) -> Result<(), Share> {
+    fn make_room(
+        &mut self,
+        holder: HolderId,
+        terms: ResourceShare,
+        now_ms: u64,
+    ) -> Result<(), ResourceShare> {
         let is_user = |it: &HolderId| matches!(it, HolderId::User(_));
         let competes = |it: &HolderId| {
             is_user(it) || (!is_user(&holder) && matches!(it, HolderId::Address(_)))
         };
         loop {
-            let share = Share { used: self.total(competes), held: self.held(holder), ..terms };
+            let share =
+                ResourceShare { used: self.total(competes), held: self.held(holder), ..terms };
             if share.allows(1) {
                 return Ok(());
             }
@@ -140,12 +150,17 @@ impl TableState {
         oldest.map(|(id, _, idle_ms)| self.close(id, now_ms - idle_ms)).is_some()
     }
 
-    /// The connections without a running request that their client can do without, each with its idle time.
-    fn spare(&self, now_ms: u64) -> Vec<(u64, HolderId, u64)> {
-        let mut of_clients = HashMap::<_, u32>::new();
+    fn counts_by_client(&self) -> HashMap<(Option<ClientLogin>, HolderId), u32> {
+        let mut counts = HashMap::new();
         self.entries
             .values()
-            .for_each(|it| *of_clients.entry((it.client, it.holder)).or_default() += 1);
+            .for_each(|it| *counts.entry((it.client, it.holder)).or_default() += 1);
+        counts
+    }
+
+    /// The connections without a running request that their client can do without, each with its idle time.
+    fn spare(&self, now_ms: u64) -> Vec<(u64, HolderId, u64)> {
+        let of_clients = self.counts_by_client();
         let spare = self.entries.iter().filter(|(_, it)| {
             it.client.is_none() || it.has_login_ended || of_clients[&(it.client, it.holder)] > 1
         });
@@ -177,8 +192,7 @@ impl TableState {
         let is_due = |holder: &HolderId, idle_ms| {
             matches!(holder, HolderId::User(_)) && idle_ms >= SPARE_CONNECTION_MS_MAX
         };
-        let mut kept = HashMap::<_, u32>::new();
-        self.entries.values().for_each(|it| *kept.entry((it.client, it.holder)).or_default() += 1);
+        let mut kept = self.counts_by_client();
         let mut due =
             Vec::from_iter(self.spare(now_ms).into_iter().filter(|it| is_due(&it.1, it.2)));
         due.sort_unstable_by_key(|(_, _, idle_ms)| Reverse(*idle_ms));
@@ -192,8 +206,8 @@ impl TableState {
     }
 }
 
-fn terms() -> Share {
-    Share::new(Resource::Connections, 0, CONNECTIONS_MAX as u64)
+fn terms() -> ResourceShare {
+    ResourceShare::new(Resource::Connections, 0, CONNECTIONS_MAX as u64)
 }
 
 impl ConnectionTable {
@@ -214,15 +228,17 @@ impl ConnectionTable {
     }
 
     /// The use of connections, what each user holds, and what each address holds.
-    pub(super) fn usage(&self) -> (ResourceUsage, BTreeMap<UserId, u64>, Vec<Holder>) {
+    pub(super) fn usage(&self) -> (ResourceUsage, BTreeMap<UserId, u64>, Vec<ResourceHolder>) {
         let state = lock(&self.0);
         let (mut users, mut addresses) = (BTreeMap::new(), Vec::new());
         for (holder, &held) in &state.counts {
             match holder {
                 HolderId::User(user) => drop(users.insert(*user, held)),
-                HolderId::Address(it) => {
-                    addresses.push(Holder { name: address_name(*it), held, cap_percent: None })
-                }
+                HolderId::Address(it) => addresses.push(ResourceHolder {
+                    name: address_name(*it),
+                    held,
+                    cap_percent: None,
+                }),
                 HolderId::Refused(_) => {}
             }
         }
@@ -238,9 +254,9 @@ fn address_name(address: IpAddr) -> String {
 
 /// One connection's place, until it is dropped.
 pub(crate) struct ConnectionSlot {
-    pub(crate) shares: Arc<Shares>,
+    pub(crate) shares: Arc<SharedResources>,
     id: u64,
-    activity: Arc<Activity>,
+    activity: Arc<ConnectionActivity>,
     address: IpAddr,
     holder: ConnectionHolder,
     is_refused: bool,
@@ -249,7 +265,7 @@ pub(crate) struct ConnectionSlot {
 impl ConnectionSlot {
     /// The place of a new connection; `None` if there is not even one to refuse it.
     pub(crate) fn open(
-        shares: &Arc<Shares>,
+        shares: &Arc<SharedResources>,
         socket: &Arc<Socket>,
         address: IpAddr,
     ) -> Option<Self> {
@@ -261,8 +277,10 @@ impl ConnectionSlot {
             state.refusals += 1;
             return None;
         }
-        let activity =
-            Arc::new(Activity { socket: Arc::clone(socket), idle_since_ms: now_ms.into() });
+        let activity = Arc::new(ConnectionActivity {
+            socket: Arc::clone(socket),
+            idle_since_ms: now_ms.into(),
+        });
         let id = state.next;
         state.next += 1;
         state.insert(
@@ -355,7 +373,7 @@ impl ConnectionSlot {
         let mut state = lock(&self.shares.connections.0);
         if let Some((user, role, (name, cap_percent))) = new_user {
             let kept = if role == Role::Admin { KEPT_FOR_ADMINS / 2 } else { KEPT_FOR_ADMINS };
-            let terms = Share { kept, cap_percent, ..terms() };
+            let terms = ResourceShare { kept, cap_percent, ..terms() };
             state
                 .make_room(HolderId::User(user), terms, ms_since_start(Instant::now()))
                 .map_err(|it| it.refusal(&name, 1))?;

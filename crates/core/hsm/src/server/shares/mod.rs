@@ -12,13 +12,13 @@ use crate::hsm::{Hsm, Member};
 
 /// One HSM's shared resources.
 #[derive(Default)]
-pub(crate) struct Shares {
+pub(crate) struct SharedResources {
     connections: connections::ConnectionTable,
     pub(crate) processor: processor::ProcessorTurns,
     disk: disk::DiskWatch,
 }
 
-impl Shares {
+impl SharedResources {
     /// Call it once a second.
     pub(crate) fn housekeeping(&self, hsm: &Hsm, member: &Member, engine: &Engine) {
         self.connections.note_ended_logins(|login| engine.has_login_ended(login));

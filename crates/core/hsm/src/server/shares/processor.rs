@@ -24,7 +24,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(1);
 const LONE_REPORT_INTERVAL: Duration = Duration::from_millis(15);
 /// A user counts as active for this long after a report.
 const ACTIVE: Duration = Duration::from_millis(20);
-/// With less load, in cores, a user makes nobody wait: the kernel runs such a thread at once. A gateway's polling is below it.
+/// With less load, in cores, a user makes nobody wait: the kernel runs such a thread at once.
 const LOAD_MIN: f64 = 0.01;
 /// The time constant of a user's load.
 const LOAD_DECAY: Duration = Duration::from_millis(50);

@@ -20,11 +20,13 @@ fn fill(
     let socket = Arc::new(Socket::Unix(UnixStream::pair().unwrap().0));
     let kept = if matches!(holder, HolderId::User(_)) { KEPT_FOR_ADMINS } else { 0 };
     for number in 0..wanted {
-        if state.make_room(holder, Share { kept, ..terms() }, now_ms).is_err() {
+        if state.make_room(holder, ResourceShare { kept, ..terms() }, now_ms).is_err() {
             break;
         }
-        let activity =
-            Arc::new(Activity { socket: Arc::clone(&socket), idle_since_ms: now_ms.into() });
+        let activity = Arc::new(ConnectionActivity {
+            socket: Arc::clone(&socket),
+            idle_since_ms: now_ms.into(),
+        });
         let client = client(number).map(|it| (ClientId(u128::from(it).to_le_bytes()), None));
         state.next += 1;
         state.insert(state.next, TableEntry { activity, holder, client, has_login_ended: false });
@@ -74,7 +76,7 @@ fn connections_of_ended_logins_make_room_for_their_user() {
     for (id, entry) in &mut lock(&table.0).entries {
         entry.client = entry.client.map(|(client, _)| (client, Some(LoginId(*id))));
     }
-    let capped = Share { cap_percent: Some(1), ..terms() };
+    let capped = ResourceShare { cap_percent: Some(1), ..terms() };
     assert!(lock(&table.0).make_room(A, capped, IDLE_MS).is_err());
     table.note_ended_logins(|login| login == LoginId(7));
     assert!(lock(&table.0).make_room(A, capped, IDLE_MS).is_ok());
