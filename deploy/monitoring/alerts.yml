@@ -216,6 +216,16 @@ groups:
           cure: 'Read the HSM''s log, and check the machine''s memory.'
           runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#hsm-restarting'
 
+      - alert: StrongroomReplicaMismatch
+        expr: strongroom_hsm_replica_mismatch == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The state of {{ $labels.hsm_id }} differs from that of other HSMs.'
+          cure: 'Run `strongroom status`, which names the HSM to replace.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#replica-mismatch'
+
       - alert: StrongroomSealFailing
         expr: strongroom_server_task_failing{task="seal"} == 1
         for: 5m

@@ -5,6 +5,7 @@
 //! As a mutant that must be caught, it may also report a transaction as durable too early.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, Hasher as _};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -136,6 +137,15 @@ impl DiskImage {
             StateChange::Clear => {
                 self.rows.clear();
                 self.blobs.clear();
+            }
+        }
+    }
+
+    /// Replaces these bytes in each record that has them.
+    pub fn alter(&mut self, old: &[u8], new: &[u8]) {
+        for value in self.rows.values_mut() {
+            if let Some(at) = value.windows(old.len()).position(|it| it == old) {
+                *value = [&value[..at], new, &value[at + old.len()..]].concat().into();
             }
         }
     }
@@ -514,6 +524,19 @@ impl Reader {
 }
 
 impl DiskReader for Reader {
+    fn content_hash(
+        &self,
+        chunks: &mut dyn Iterator<Item = Result<SecretBytes, Error>>,
+    ) -> Result<[u8; 32], Error> {
+        let (mut hasher, mut hash) =
+            (foldhash::quality::FixedState::default().build_hasher(), [0; 32]);
+        for chunk in chunks {
+            hasher.write(chunk?.as_bytes());
+        }
+        hash[..8].copy_from_slice(&hasher.finish().to_be_bytes());
+        Ok(hash)
+    }
+
     fn log(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<LogRow>, Error> {
         let inner = self.inner()?;
         let mut rows = Vec::new();

@@ -27,6 +27,9 @@ pub(crate) async fn watch(world: Arc<World>) {
         sleep(Duration::from_millis(7)).await;
         for hsm in world.hsms().into_iter().filter(|hsm| !hsm.witness) {
             let Some(running) = hsm.running() else { continue };
+            if !running.node.comparison().differing.is_empty() && !world.has_lost_entries() {
+                world.history.problem(format!("{} finds another state at a member", hsm.machine));
+            }
             let (life, last, last_ms) = looked_at.get(&hsm.machine).copied().unwrap_or_default();
             let state = running.node.state().read();
             let (applied, time_ms) = (state.applied().0, state.time_ms());

@@ -79,6 +79,10 @@ pub enum Mutant {
     UnreportedOldLogins,
     /// After a rotation, backups wait for the new kit to sign the cluster's key.
     BackupNeedsCertificate,
+    /// The shipped removal does not wait for the leaver's release.
+    UnreleasedLeaver,
+    /// The shipped planner asks a distrusted member for a receipt.
+    DistrustedReceipt,
     /// A quorum request is not removed when it has run.
     ReusableRequest,
     /// A quorum request's approvals are not counted.
@@ -123,6 +127,8 @@ pub const MUTANTS: &[(Mutant, &str, u64)] = &[
     (Mutant::GatewayResetByAdmin, "owner", 20),
     (Mutant::UnreportedOldLogins, "owner", 40),
     (Mutant::BackupNeedsCertificate, "owner", 20),
+    (Mutant::UnreleasedLeaver, "owner", 20),
+    (Mutant::DistrustedReceipt, "owner", 20),
     (Mutant::ReusableRequest, "requests", 5),
     (Mutant::UncountedApprovals, "requests", 5),
     (Mutant::IgnoredDenial, "requests", 5),
@@ -157,6 +163,10 @@ pub(crate) fn without_its_guard<T>(mutant: Option<Mutant>, work: impl FnOnce() -
         Some(Mutant::TokenExpiry) => guard::without(AttackGuard::TokenExpiry, work),
         Some(Mutant::LoginMaxAge) => guard::without(AttackGuard::LoginMaxAge, work),
         Some(Mutant::BindingRemoval) => guard::without(AttackGuard::BindingRemoval, work),
+        Some(Mutant::UnreleasedLeaver) => {
+            guard::without(AttackGuard::ReleaseBeforeDestruction, work)
+        }
+        Some(Mutant::DistrustedReceipt) => guard::without(AttackGuard::DistrustedReceipt, work),
         Some(Mutant::ReusableRequest) => guard::without(AttackGuard::RequestSingleUse, work),
         Some(Mutant::UncountedApprovals) => guard::without(AttackGuard::RequestApprovals, work),
         _ => work(),
@@ -204,6 +214,8 @@ impl Mutant {
             | Self::GatewayResetByAdmin
             | Self::UnreportedOldLogins
             | Self::BackupNeedsCertificate
+            | Self::UnreleasedLeaver
+            | Self::DistrustedReceipt
             | Self::ReusableRequest
             | Self::UncountedApprovals
             | Self::IgnoredDenial

@@ -58,6 +58,8 @@ pub struct Scenario {
     leaders_killed: u32,
     /// The owner sets the cluster up and runs this many tasks, instead of all other faults.
     owner_tasks: u8,
+    /// Instead of faults, one member's state is altered.
+    alters_a_member: bool,
 }
 
 const CALM: Scenario = Scenario {
@@ -79,6 +81,7 @@ const CALM: Scenario = Scenario {
     troubled_ms: 4_000,
     leaders_killed: 0,
     owner_tasks: 0,
+    alters_a_member: false,
 };
 
 const FAR: Scenario = Scenario {
@@ -346,6 +349,12 @@ pub const SCENARIOS: &[Scenario] = &[
         owner_tasks: 6,
         ..CALM
     },
+    Scenario {
+        name: "divergence",
+        about: "one member's state is altered, and the others must contradict it",
+        alters_a_member: true,
+        ..CALM
+    },
     FAR,
     Scenario {
         name: "very-far",
@@ -497,6 +506,10 @@ impl Scenario {
         }
         world.network.set_conditions(self.conditions);
         world.network.set_sites(self.sites);
+        if self.alters_a_member {
+            crate::divergence::plant_and_check(&world, users[0]).await;
+            return Vec::new();
+        }
         tokio::spawn(watch(Arc::clone(&world)));
         if self.leaders_killed > 0 {
             return kill_leaders(&world, self.leaders_killed).await;

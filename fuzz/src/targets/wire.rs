@@ -2,6 +2,7 @@
 
 use prost::Message as _;
 use strongroom_wire::admin::{AdminOperation, AdminReply, AdminRequest, Initialize};
+use strongroom_wire::cure::{Advice, CureContext};
 use strongroom_wire::frame;
 use strongroom_wire::greeting::{Greeting, Lane, MemberIntroduction};
 use strongroom_wire::joining::{WelcomeAnswer, WelcomeMessage};
@@ -33,6 +34,11 @@ pub(super) fn reply(data: &[u8]) -> bool {
 
 /// Both directions of port 2224.
 pub(super) fn admin(data: &[u8]) -> bool {
+    let context = CureContext { names_dir: true, ..CureContext::default() };
+    if let Some(status) = AdminReply::decode(data).ok().and_then(|it| it.status) {
+        status.all_problems().for_each(|problem| drop(problem.printed(&context)));
+    }
+    Advice::from_released(&String::from_utf8_lossy(data)).print(&context);
     stable::<AdminRequest>(data) | stable::<AdminReply>(data)
 }
 

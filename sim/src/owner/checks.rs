@@ -65,8 +65,7 @@ pub(super) fn unfinished_work(site: &Site, directory: usize) -> Vec<String> {
         .collect();
     expect(described == members, "the directory has other servers than the cluster");
     let (servers, pinned) = directory.client_config.unwrap_or_default();
-    let configured: BTreeMap<_, _> =
-        servers.into_iter().map(|it| (it.location.name, it.hsm_id)).collect();
+    let configured: BTreeMap<_, _> = servers.into_iter().map(|it| (it.place, it.hsm_id)).collect();
     expect((&configured, pinned) == (&members, generation), "client.json is out of date");
     found
 }

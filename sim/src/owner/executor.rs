@@ -9,14 +9,15 @@ use prost::Message as _;
 use strongroom_cluster::Node;
 use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
 use strongroom_planner::{
-    DirectoryState, Executor, FailureKind, Observation, ObservedServer, RotationStep, SetupStep,
-    Step, StepEffect, Target, UpgradeStep, records,
+    DirectoryState, Executor, FailureKind, Observation, ObservedProcess, ObservedServer,
+    RotationStep, SetupStep, Step, StepEffect, Target, UnavailableReason, UpgradeStep, records,
 };
-use strongroom_vault::{Command, Entry, MajorityContact, Outcome, Replicator as _, State};
+use strongroom_vault::{Command, Entry, MajorityContact, Outcome, Phase, Replicator as _, State};
+use strongroom_wire::cure::CureContext;
 use strongroom_wire::ownership::{FormerIdentity, KitRotation, Ownership};
 
 use super::observer::{self, ownership};
-use super::site::{CLUSTER_ID, Claim, Kit, Site};
+use super::site::{CLUSTER_ID, Claim, Kit, Site, location};
 use super::{checks, users};
 use crate::lockstep::pass;
 use crate::network::MachineId;
@@ -75,28 +76,50 @@ impl SimulatedExecutor {
         let mut servers: Vec<ObservedServer> = Vec::new();
         for location in description.locations().chain(locations) {
             let new_machine = |erasures| {
-                *self.new_machines.entry((location.name.clone(), erasures)).or_insert_with(|| {
-                    let mut site = self.site.lock();
-                    site.last_machine += 1;
-                    site.last_machine
-                })
+                *self
+                    .new_machines
+                    .entry((location.name.clone(), erasures))
+                    .or_insert_with(|| self.site.new_machine())
             };
             if servers.iter().all(|it| it.location != *location) {
                 let state = observer::observe(&self.site, &location.name, kit, new_machine);
                 servers.push(ObservedServer { location: location.clone(), state });
             }
         }
-        let directory = DirectoryState { description, is_stored, ..DirectoryState::default() };
+        let process = |hsm: &HsmDescription| {
+            let server = self.site.server(&hsm.hsm_id);
+            let report = server.claim.and_then(|it| observer::report(&self.site, &it, kit));
+            ObservedProcess {
+                hsm_id: hsm.hsm_id.clone(),
+                has_exited: report.is_none(),
+                is_started: false,
+                is_restarting: server.is_restarting,
+                report: report
+                    .ok_or_else(|| UnavailableReason(format!("{} is not running", hsm.hsm_id))),
+            }
+        };
+        let processes =
+            description.hsms.iter().filter(|it| it.server.is_none()).map(process).collect();
+        let cures = CureContext { mode: self.site.lock().region, ..CureContext::default() };
+        let directory = DirectoryState { description, is_stored, cures };
         Observation {
             directory,
             servers,
+            processes,
             now: self.site.world.true_time_ms() / 1000,
             ..Observation::default()
         }
     }
 
     pub(super) fn save(&self, description: &ClusterDescription) {
-        self.site.lock().directories[self.directory].description = Some(description.clone());
+        let mut description = description.clone();
+        // Here a successor has a machine of its own.
+        for hsm in description.hsms.iter_mut().filter(|it| it.server.is_none()) {
+            hsm.address = observer::address(
+                hsm.hsm_id.trim_start_matches("hsm-").parse().unwrap_or_default(),
+            );
+        }
+        self.site.lock().directories[self.directory].description = Some(description);
     }
 
     fn run_step(&self, step: &Step, state: &Observation) -> StepResult<StepEffect> {
@@ -119,7 +142,9 @@ impl SimulatedExecutor {
             Step::VerifyToken { location, .. } => session.check_is_empty(location)?,
             Step::Claim(target) => session.claim(target)?,
             Step::EraseUnknown { target, force } => session.erase_unknown(target, *force)?,
-            Step::Start(targets) => targets.iter().for_each(|it| drop(session.start(it))),
+            Step::Start(all) => {
+                all.iter().for_each(|it| drop(session.target(it).and_then(|it| session.start(&it))))
+            }
             Step::Initialise(_) => {
                 let command = Command::InitialiseCluster {
                     cluster_certificate: kit.bytes(),
@@ -127,11 +152,13 @@ impl SimulatedExecutor {
                 };
                 propose(&*session.leader()?, command)?;
             }
-            Step::Admit(target) => session.admit(target)?,
-            Step::Reintroduce(target) => session.reintroduce(target)?,
-            Step::Remove(target) => session.remove(target)?,
-            Step::EraseRemoved(target) if session.reach(target).is_ok() => {
-                site.erase(&target.location.name)
+            Step::Member(step) => session.run_member_step(step)?,
+            Step::ArchiveAudit { hsm, .. } => drop(session.reach(&session.target(hsm)?)?),
+            Step::CreateRegionUsers => {
+                if site.read(|state| state.phase()) != Some(Phase::Active) {
+                    users::activate(site)?;
+                }
+                users::create_key_user(site)?
             }
             Step::SignKey { .. } => session.sign_key()?,
             Step::WriteClientConfig { servers, generation } => {
@@ -146,8 +173,7 @@ impl SimulatedExecutor {
             Step::Setup(SetupStep::Activate) => users::activate(site)?,
             Step::Setup(SetupStep::CreateCryptoUser) => users::create_key_user(site)?,
             Step::Rotation(step) => session.run_rotation_step(step)?,
-            Step::Upgrade(UpgradeStep::Restart(target)) => session.restart(target)?,
-            Step::Upgrade(UpgradeStep::SetLevel { raise: true }) => session.raise_level()?,
+            Step::Upgrade(step) => session.run_upgrade_step(step, self.steps_left == 0)?,
             Step::Report { topic, .. } if topic == Step::KEPT_KEY => {
                 site.lock().has_reported_kept_key = true
             }
@@ -196,8 +222,11 @@ impl Executor for SimulatedExecutor {
         error.0
     }
 
-    fn pause(&mut self) -> Duration {
+    fn pause(&mut self) {
         pass(POLL_INTERVAL);
+    }
+
+    fn elapsed(&self) -> Duration {
         Duration::from_millis(self.site.world.trace.now_ms())
     }
 }
@@ -243,30 +272,17 @@ impl Session<'_> {
     }
 
     fn reach_hsm(&self, hsm: &HsmDescription) -> Option<Claim> {
-        self.reach(&Target { hsm_id: hsm.hsm_id.clone(), location: hsm.location()?.clone() }).ok()
+        self.reach(&Target { hsm_id: hsm.hsm_id.clone(), location: location(&hsm.name()) }).ok()
     }
 
-    /// A member that has all committed changes, other than the HSM with this id.
-    pub(super) fn member_other_than(&self, hsm_id: &str) -> StepResult<Claim> {
-        let is_current = |claim: &Claim| {
-            claim.node().is_some_and(|it| {
-                it.contact() == MajorityContact::Connected && it.read_barrier().is_ok()
-            })
-        };
-        let others = self.description.hsms.iter().filter(|it| it.hsm_id != hsm_id);
-        wait_for(|| {
-            others
-                .clone()
-                .find(|hsm| self.reach_hsm(hsm).is_some_and(|it| is_current(&it)))
-                .and_then(|it| self.reach_hsm(it))
-        })
-        .ok_or_else(|| StepError(FailureKind::NoLeader, "no member knows a leader".to_owned()))
-    }
-
+    /// A member that has all committed changes.
     pub(super) fn leader(&self) -> StepResult<Arc<Node>> {
-        self.member_other_than("")?
-            .node()
-            .ok_or_else(|| StepError(FailureKind::Connection, "its HSM has ended".to_owned()))
+        let is_current = |node: &Arc<Node>| {
+            node.contact() == MajorityContact::Connected && node.read_barrier().is_ok()
+        };
+        let holders = self.description.hsms.iter().filter(|it| !it.witness);
+        wait_for(|| holders.clone().find_map(|hsm| self.reach_hsm(hsm)?.node().filter(is_current)))
+            .ok_or_else(|| StepError(FailureKind::NoLeader, "no member knows a leader".to_owned()))
     }
 
     /// Proposes a command that the kit has signed.
@@ -312,6 +328,9 @@ impl Session<'_> {
         wait_for(|| (!node.state().read().rotation_due()).then_some(()))
             .ok_or_else(|| failure("the new key is not made yet"))?;
         let generation = node.state().read().generation();
+        if self.site.lock().region.is_some() && !node.state().read().cluster_key_compromised() {
+            return Ok(());
+        }
         if Kit::of(&node.state().read()) != Some(self.kit) {
             return Err(failure("the certificate is not the owner's"));
         }
@@ -367,16 +386,27 @@ impl Session<'_> {
         if is_certified { Ok(()) } else { Err(failure("a server gets no new certificate")) }
     }
 
-    fn raise_level(&self) -> StepResult {
-        let (node, level) = (self.leader()?, self.site.lock().installed_level);
-        wait_for(|| (node.state().read().level_known() == level).then_some(()));
-        let state = node.state().read();
-        let (present, known) = (state.level(), state.level_known());
-        drop(state);
-        if known > present {
-            propose(&node, Command::RaiseLevel { level: known }).map(drop)
-        } else {
-            Ok(())
+    /// If the command `is_killed` during a restart, only a server starts its HSM by itself.
+    fn run_upgrade_step(&self, step: &UpgradeStep, is_killed: bool) -> StepResult {
+        let is_region = self.site.lock().region.is_some();
+        let set_marker = |name: &str, value| {
+            self.site.lock().servers.entry(name.to_owned()).or_default().is_restarting = value
+        };
+        match step {
+            UpgradeStep::Restart(hsm) => {
+                let target = self.target(hsm)?;
+                set_marker(&target.location.name, true);
+                self.stop_for_upgrade(&target)?;
+                if !(is_killed && is_region) {
+                    self.site.start(&target.location.name);
+                }
+            }
+            UpgradeStep::Resume(hsm) => self.start(&self.target(hsm)?)?,
+            UpgradeStep::ConfirmRestart { target, .. } => {
+                set_marker(&self.target(target)?.location.name, false)
+            }
+            UpgradeStep::Lock { .. } | UpgradeStep::CheckSeal(_) => {}
         }
+        Ok(())
     }
 }

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use strongroom_cluster::Node;
+use strongroom_cluster::removal::{self, RemovalHost as _};
 use strongroom_description::ServerLocation;
-use strongroom_planner::{FailureKind, Target};
+use strongroom_planner::{ClusterRequest, FailureKind, MemberStep, MemberTarget, Target};
 use strongroom_store::ClusterSecrets;
 use strongroom_vault::{
-    Command, Departure, Endorsement, JoinPolicy, NodeId, Outcome, Personality, Replicator as _,
-    State,
+    Command, Endorsement, JoinPolicy, NodeId, Outcome, Personality, Replicator as _,
 };
 
-use super::executor::{Session, StepError, StepResult, failure, propose, wait_for};
-use super::site::{CLUSTER_ID, Claim};
+use super::executor::{Session, StepError, StepResult, failure, propose};
+use super::removal::SimulatedHost;
+use super::site::{CLUSTER_ID, Claim, location};
 use crate::cluster;
 use crate::hsm::Hsm;
 
@@ -28,7 +29,68 @@ fn refused(message: impl ToString) -> StepError {
     StepError(FailureKind::RemovalRefused, message.to_string())
 }
 
+fn raise_level(node: &Node) -> StepResult {
+    let state = node.state().read();
+    let (present, known) = (state.level(), state.level_known());
+    drop(state);
+    if known > present {
+        propose(node, Command::RaiseLevel { level: known }).map(drop)
+    } else {
+        Ok(())
+    }
+}
+
 impl Session<'_> {
+    /// The HSM with its server, or its place in a region.
+    pub(super) fn target(&self, hsm: &MemberTarget) -> StepResult<Target> {
+        let name = self.description.hsm(&hsm.hsm_id).map_err(failure)?.name();
+        Ok(Target { hsm_id: hsm.hsm_id.clone(), location: location(&name) })
+    }
+
+    pub(super) fn run_member_step(&self, step: &MemberStep) -> StepResult {
+        match step {
+            MemberStep::Request { via, request } => self.on(via, |member| match request {
+                ClusterRequest::Admit { hsm, .. } => self.admit(member, &self.target(hsm)?),
+                ClusterRequest::Reintroduce(hsm) => self.reintroduce(member, &self.target(hsm)?),
+                ClusterRequest::Remove { hsm, receipt } => {
+                    removal::remove(member, &receipt.request(&hsm.hsm_id))
+                        .map(drop)
+                        .map_err(refused)
+                }
+                ClusterRequest::RaiseLevel => raise_level(member.node()),
+            }),
+            MemberStep::PrepareLeave(hsm) => {
+                self.on(hsm, |it| it.agree_to_leave().map(drop).map_err(refused))
+            }
+            MemberStep::Erase(hsm) => {
+                let target = self.target(hsm)?;
+                if let Ok(machine) = hsm.hsm_id.trim_start_matches("hsm-").parse() {
+                    self.site.world.expel(machine);
+                }
+                if self.reach(&target).is_ok() {
+                    self.site.erase(&target.location.name);
+                }
+                Ok(())
+            }
+            MemberStep::UpdateAddresses { .. }
+            | MemberStep::ConfirmReady(_)
+            | MemberStep::ReportLevel { .. } => Ok(()),
+        }
+    }
+
+    /// Has an HSM do something. If it ends meanwhile, its answer is lost.
+    fn on(
+        &self,
+        hsm: &MemberTarget,
+        work: impl FnOnce(&SimulatedHost<'_>) -> StepResult,
+    ) -> StepResult {
+        let ended = || StepError(FailureKind::Connection, format!("{hsm} has ended"));
+        self.reach(&self.target(hsm)?)?;
+        let host = SimulatedHost::of(self.site, &hsm.hsm_id).ok_or_else(ended)?;
+        let result = work(&host);
+        if host.is_alive() { result } else { Err(ended()) }
+    }
+
     pub(super) fn check_is_empty(&self, location: &ServerLocation) -> StepResult {
         let server = self.site.server(&location.name);
         if server.is_off || server.claim.is_some() {
@@ -44,6 +106,7 @@ impl Session<'_> {
             machine: target.hsm_id.trim_start_matches("hsm-").parse().map_err(failure)?,
             kit: self.kit,
             founds: self.description.hsm(&target.hsm_id).is_ok_and(|it| !it.joins),
+            is_witness: self.description.hsm(&target.hsm_id).is_ok_and(|it| it.witness),
             is_started: false,
             hsm: None,
             has_joined: false,
@@ -74,10 +137,12 @@ impl Session<'_> {
         if let Some(hsm) = claim.hsm {
             return Ok(hsm);
         }
-        let hsm = cluster::machine(world, claim.machine, false);
+        let hsm = cluster::machine(world, claim.machine, claim.is_witness);
         world.remove(claim.machine);
         hsm.install(self.site.lock().installed_level);
-        hsm.set_name(&target.location.name);
+        if self.site.lock().region.is_none() {
+            hsm.set_name(&target.location.name);
+        }
         self.site.edit(&target.location.name, |it| it.hsm = Some(Arc::clone(&hsm)));
         Ok(hsm)
     }
@@ -90,7 +155,13 @@ impl Session<'_> {
     }
 
     pub(super) fn start(&self, target: &Target) -> StepResult {
-        let (claim, name) = (self.reach(target)?, &target.location.name);
+        // A region's HSM gets its directory at its first start.
+        let (name, is_region) = (&target.location.name, self.site.lock().region.is_some());
+        let server = self.site.server(name);
+        if is_region && server.claim.is_none() && server.erasures == 0 {
+            self.claim(target)?;
+        }
+        let claim = self.reach(target)?;
         self.site.edit(name, |it| it.is_started = true);
         if claim.is_started || !claim.founds {
             self.site.start(name);
@@ -116,24 +187,23 @@ impl Session<'_> {
         propose(&node, add_member(&hsm)).map(drop)
     }
 
-    pub(super) fn admit(&self, target: &Target) -> StepResult {
-        let (member, hsm) = (self.member_other_than(&target.hsm_id)?, self.hsm(target)?);
-        let (Some(node), Some(other)) = (member.node(), member.hsm) else {
-            return Err(failure("the member has ended"));
-        };
+    fn admit(&self, member: &SimulatedHost<'_>, target: &Target) -> StepResult {
+        let (node, other, hsm) = (member.node(), &member.hsm, self.hsm(target)?);
         let find = || {
             node.state().read().members().find(|it| it.hsm_id == target.hsm_id).map(|it| it.node)
         };
         if find().is_none() {
-            self.propose_signed(&node, add_member(&hsm))
+            self.propose_signed(node, add_member(&hsm))
                 .or_else(|error| find().map(Outcome::MemberAdded).ok_or(error))?;
         }
         let id = find().ok_or_else(|| failure("it was removed again"))?;
         // The server may have gone meanwhile, or another command may have admitted it.
         if !self.reach(target)?.has_joined {
-            hsm.secrets
-                .adopt((*other.secrets.cluster().map_err(failure)?).clone())
-                .map_err(failure)?;
+            if !hsm.witness {
+                hsm.secrets
+                    .adopt((*other.secrets.cluster().map_err(failure)?).clone())
+                    .map_err(failure)?;
+            }
             hsm.becomes(
                 id,
                 node.status().members.into_iter().map(|it| (it.node, it.peer)).collect(),
@@ -143,12 +213,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    pub(super) fn reintroduce(&self, target: &Target) -> StepResult {
-        let members = self
-            .member_other_than(&target.hsm_id)?
-            .node()
-            .map(|it| it.status().members)
-            .unwrap_or_default();
+    fn reintroduce(&self, member: &SimulatedHost<'_>, target: &Target) -> StepResult {
+        let members = member.node().status().members;
         let hsm = self.hsm(target)?;
         hsm.becomes(hsm.node_id(), members.into_iter().map(|it| (it.node, it.peer)).collect());
         hsm.crash(&self.site.world);
@@ -156,74 +222,12 @@ impl Session<'_> {
         Ok(())
     }
 
-    pub(super) fn restart(&self, target: &Target) -> StepResult {
+    /// Stops an HSM, whose next start is with the installed program.
+    pub(super) fn stop_for_upgrade(&self, target: &Target) -> StepResult {
         self.site.await_start(&target.location.name);
         let hsm = self.hsm(target)?;
         hsm.crash(&self.site.world);
         hsm.install(self.site.lock().installed_level);
-        self.site.start(&target.location.name);
         Ok(())
-    }
-
-    /// A real member does all of this in one request, so the command's end does not interrupt it.
-    pub(super) fn remove(&self, target: &Target) -> StepResult {
-        let coordinator = || {
-            self.member_other_than(&target.hsm_id)?
-                .node()
-                .ok_or_else(|| failure("the member has ended"))
-        };
-        let find =
-            |state: &State| state.members().find(|it| it.hsm_id == target.hsm_id).map(|it| it.node);
-        let Some(node) = find(&coordinator()?.state().read()) else { return Ok(()) };
-        // `None` once it is removed.
-        let departure =
-            || self.site.read(|state| state.member(node).map(|_| state.departure(node))).flatten();
-        // The log admits one departure at a time.
-        wait_for(|| match departure() {
-            Some(None) => coordinator()
-                .map(|it| propose(&it, Command::BeginLeave { node }).ok().map(drop))
-                .transpose(),
-            _ => Some(Ok(())),
-        })
-        .ok_or_else(|| refused("the cluster does not let it begin to leave"))??;
-        wait_for(|| (!matches!(departure(), Some(Some(Departure::Leaving { .. })))).then_some(()));
-        if !matches!(departure(), None | Some(Some(Departure::Released))) {
-            return Err(refused("the cluster does not release it"));
-        }
-        let receipt = self.destroy_secrets(target)?;
-        while departure().is_some() {
-            match propose(&*coordinator()?, Command::RemoveMember { node, receipt }) {
-                Err(error) if departure().is_some() => return Err(error),
-                _ => {}
-            }
-        }
-        if let Ok(machine) = target.hsm_id.trim_start_matches("hsm-").parse() {
-            self.site.world.expel(machine);
-        }
-        wait_for(|| {
-            coordinator().map_or(Some(()), |it| {
-                it.status().members.iter().all(|it| it.node != node).then_some(())
-            })
-        });
-        Ok(())
-    }
-
-    /// Returns whether the cluster takes a receipt for that.
-    fn destroy_secrets(&self, target: &Target) -> StepResult<bool> {
-        let leaving = self
-            .description
-            .hsm(&target.hsm_id)
-            .map_err(failure)?
-            .leaving
-            .clone()
-            .unwrap_or_default();
-        let claim = self.reach(target).ok().filter(|it| it.is_zeroised || it.node().is_some());
-        let Some(hsm) = claim.and_then(|it| it.hsm).filter(|_| !leaving.distrusted) else {
-            return if leaving.force { Ok(false) } else { Err(refused("it gives no receipt")) };
-        };
-        hsm.crash(&self.site.world);
-        self.site.world.remove(hsm.machine);
-        self.site.edit(&target.location.name, |it| it.is_zeroised = true);
-        Ok(true)
     }
 }

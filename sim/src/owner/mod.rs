@@ -1,4 +1,4 @@
-//! The owner's commands: the shipped planner against the shipped vault, cluster and engine.
+//! The commands for servers and for regions: the shipped planner and removal against the shipped vault, cluster and engine.
 //!
 //! An operator picks tasks at random. Each command may be killed at any step, lose its directory, run beside another
 //! one, or find a server switched off. Afterwards, repeating it from any directory must finish the task. Supervisors,
@@ -8,6 +8,8 @@
 //! |---|---|
 //! | `site`, `observer` | The servers and directories, and what the planner sees of them. |
 //! | `commands`, `executor`, `members`, `users` | One run of the owner's program, and its steps. |
+//! | `region` | The tasks of a region, which a third of the seeds have. |
+//! | `removal` | What the shipped removal needs of a process. |
 //! | `checks`, `leaver` | What must hold after a task, and after a rotation. |
 
 mod checks;
@@ -16,6 +18,8 @@ mod executor;
 mod leaver;
 mod members;
 mod observer;
+mod region;
+mod removal;
 mod site;
 mod users;
 
@@ -23,6 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::mutant::without_its_guard;
 use strongroom_planner::RefusalReason;
 use strongroom_vault::LEVEL;
 use strongroom_vault::level::RECORDS_OWNER_COMMANDS;
@@ -58,7 +63,9 @@ pub(crate) async fn run(world: &Arc<World>, tasks: u8, pool: &KeyPool) {
         given_up: Vec::new(),
         has_lost_directory: false,
     };
-    lockstep::run("operator", move || operator.work(tasks)).await;
+    let (is_region, mutant) = (operator.rng.chance(333), world.mutant());
+    let work = move || if is_region { operator.run_region(tasks) } else { operator.work(tasks) };
+    lockstep::run("operator", move || without_its_guard(mutant, work)).await;
 }
 
 struct Operator {
@@ -94,12 +101,7 @@ impl Operator {
             if self.site.lock().last_machine > MACHINES_MAX {
                 break;
             }
-            let world = &self.site.world;
-            let (program, until_ms) = (
-                KeyUser::new(world, FIRST_CLIENT + number, users::KEY_USER, &self.pool, None),
-                world.trace.now_ms() + 150,
-            );
-            let program = spawn(move || program.work(until_ms));
+            let program = self.start_program(number);
             self.give_up_abandoned_servers(&[]);
             let task = self.choose_task();
             let has_succeeded = match task {
@@ -111,6 +113,14 @@ impl Operator {
                 break;
             }
         }
+    }
+
+    /// A program that makes keys for a moment.
+    fn start_program(&self, number: u8) -> JoinHandle<Option<()>> {
+        let world = &self.site.world;
+        let program = KeyUser::new(world, FIRST_CLIENT + number, users::KEY_USER, &self.pool, None);
+        let until_ms = world.trace.now_ms() + 150;
+        spawn(move || program.work(until_ms))
     }
 
     fn join<T: Send + 'static>(&self, handle: JoinHandle<Option<T>>) -> Option<T> {
@@ -396,6 +406,15 @@ impl Operator {
                 {
                     names.iter().for_each(|it| self.site.wipe(it));
                     self.site.lock().saved_kit = None;
+                }
+                // It has destroyed its secrets, and has ended before the cluster took its receipt.
+                (
+                    RefusalReason::RemovalUnfinished,
+                    Task::Leave { hsm_id, force: false }
+                    | Task::Replace { old_id: hsm_id, force: false, .. },
+                ) if self.site.find(hsm_id).is_some_and(|(_, it)| it.is_zeroised) => {
+                    let leave = Task::Leave { hsm_id: hsm_id.clone(), force: true };
+                    drop(commands::run(&self.site, directory, &leave, NEVER_KILLED))
                 }
                 (RefusalReason::JoinUnfinished, _) => {
                     self.give_up_abandoned_servers(task.joining())

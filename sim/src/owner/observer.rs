@@ -61,14 +61,15 @@ pub(super) fn observe(
     )
 }
 
-fn address(machine: MachineId) -> IpAddr {
+pub(super) fn address(machine: MachineId) -> IpAddr {
     Ipv4Addr::new(10, 0, 0, machine).into()
 }
 
-fn report(site: &Site, claim: &Claim, kit: Kit) -> Option<HsmReport> {
+pub(super) fn report(site: &Site, claim: &Claim, kit: Kit) -> Option<HsmReport> {
     let level_known =
         claim.hsm.as_ref().map_or_else(|| site.lock().installed_level, |it| it.software());
     let mut status = StatusReply { hsm_id: claim.hsm_id(), level_known, ..StatusReply::default() };
+    status.witness = claim.is_witness;
     match claim.node() {
         Some(node) => describe(&node, &mut status),
         None if !claim.is_started || claim.is_zeroised => return None,
@@ -81,11 +82,7 @@ fn report(site: &Site, claim: &Claim, kit: Kit) -> Option<HsmReport> {
     if site.world.mutant() == Some(Mutant::UnreportedOldLogins) {
         status.gateway_users.iter_mut().for_each(|it| it.has_old_logins = false);
     }
-    Some(HsmReport {
-        has_kit_certificate: status.cluster_certificate == kit.bytes(),
-        impairment: None,
-        status,
-    })
+    Some(HsmReport { has_kit_certificate: status.cluster_certificate == kit.bytes(), status })
 }
 
 /// The owner's settings.
@@ -100,7 +97,7 @@ fn describe(node: &Node, status: &mut StatusReply) {
         (raft.term, raft.committed, raft.applied, raft.changing);
     status.cut_off_ms = u64::from(raft.contact != MajorityContact::Connected);
     status.set_state(match raft.contact {
-        _ if state.cluster_id().is_empty() => HsmState::CatchingUp,
+        _ if !status.witness && state.cluster_id().is_empty() => HsmState::CatchingUp,
         MajorityContact::CutOff { .. } => HsmState::CutOff,
         MajorityContact::Connected if raft.is_returning() || node.replays_the_past() => {
             HsmState::CatchingUp
@@ -130,6 +127,7 @@ fn describe(node: &Node, status: &mut StatusReply) {
     };
     for listed in &raft.members {
         let mut entry = member(listed.node, &listed.peer.hsm_id);
+        entry.witness = listed.peer.witness;
         entry.last_contact_ms = listed.last_contact.and_then(|it| it.as_millis().try_into().ok());
         if listed.role != MemberRole::Learner {
             entry.set_role(message::MemberRole::Voter);

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use strongroom_cluster::Node;
 use strongroom_description::{ClusterDescription, GatewayInfo, ServerLocation};
-use strongroom_planner::Target;
-use strongroom_vault::{Departure, Replicator as _, State};
+use strongroom_planner::MemberTarget;
+use strongroom_vault::{Departure, Member, Replicator as _, State};
+use strongroom_wire::cure::DeploymentMode;
 use strongroom_wire::ownership::AccessList;
 
 use crate::client::Client;
@@ -46,12 +47,14 @@ impl Kit {
     }
 }
 
-/// One machine that runs `strongroom server`.
+/// One machine that runs `strongroom server`. In a region, it is the place of the HSM whose id is its name.
 #[derive(Clone, Default)]
 pub(super) struct Server {
     pub is_off: bool,
     /// Whether its HSM is opening its disk.
     is_starting: bool,
+    /// Whether a region's `upgrade` has its marker.
+    pub is_restarting: bool,
     /// How often it was erased.
     pub erasures: u32,
     pub claim: Option<Claim>,
@@ -63,6 +66,7 @@ pub(super) struct Claim {
     pub machine: MachineId,
     pub kit: Kit,
     pub founds: bool,
+    pub is_witness: bool,
     pub is_started: bool,
     /// Its HSM, from the first attempt to admit it on.
     pub hsm: Option<Arc<Hsm>>,
@@ -90,13 +94,15 @@ pub(super) fn hsm_id(machine: MachineId) -> String {
 #[derive(Clone, Default)]
 pub(super) struct OwnerDirectory {
     pub description: Option<ClusterDescription>,
-    pub client_config: Option<(Vec<Target>, u64)>,
+    pub client_config: Option<(Vec<MemberTarget>, u64)>,
 }
 
 /// All that the commands of one run share.
 #[derive(Default)]
 pub(super) struct SiteState {
     pub servers: BTreeMap<String, Server>,
+    /// `None` for servers.
+    pub region: Option<DeploymentMode>,
     pub directories: [OwnerDirectory; 2],
     /// The newest kit that is in its file.
     pub saved_kit: Option<Kit>,
@@ -147,6 +153,21 @@ impl Site {
         server.clone()
     }
 
+    /// The name and the claim of the server with this HSM.
+    pub(super) fn find(&self, hsm_id: &str) -> Option<(String, Claim)> {
+        let state = self.lock();
+        let mut claims =
+            state.servers.iter().filter_map(|(name, it)| Some((name, it.claim.as_ref()?)));
+        claims.find(|it| it.1.hsm_id() == hsm_id).map(|(name, it)| (name.clone(), it.clone()))
+    }
+
+    /// The number of a machine that has not been used.
+    pub(super) fn new_machine(&self) -> MachineId {
+        let mut state = self.lock();
+        state.last_machine += 1;
+        state.last_machine
+    }
+
     /// Changes a server's claim, if it has one.
     pub(super) fn edit(&self, name: &str, change: impl FnOnce(&mut Claim)) {
         self.lock().servers.get_mut(name).and_then(|it| it.claim.as_mut()).map(change);
@@ -162,7 +183,8 @@ impl Site {
     /// The members' names, and their HSMs' ids.
     pub(super) fn members(&self) -> BTreeMap<String, String> {
         let members = |state: &State| {
-            state.members().map(|it| (it.name.clone(), it.hsm_id.clone())).collect()
+            let name = |it: &Member| if it.name.is_empty() { &it.hsm_id } else { &it.name }.clone();
+            state.members().map(|it| (name(it), it.hsm_id.clone())).collect()
         };
         self.read(members).unwrap_or_default()
     }

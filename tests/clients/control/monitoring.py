@@ -80,6 +80,7 @@ CASES = [
     ({"strongroom_server_claimed": "0+0"}, "ServerUnclaimed", MINUTES),
     ({"strongroom_server_hsm_restarts_total": "9+1"}, "HsmRestarting", MINUTES),
     ({"strongroom_server_task_failing": "1+0"}, "ServerTaskFailing", MINUTES),
+    ({"strongroom_hsm_replica_mismatch": "1+0"}, "ReplicaMismatch", 6),
     ({'strongroom_server_task_failing{task="seal"}': "1+0"}, "SealFailing", 6),
     ({'strongroom_server_task_failing{task="backup"}': "1+0"}, "BackupFailing", 6),
     ({"strongroom_server_backup_exposure_seconds": "3601+0"}, "ChangesNotBackedUp", MINUTES),

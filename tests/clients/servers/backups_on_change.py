@@ -119,4 +119,13 @@ with case("backup_create_accepts_an_emptied_destination"):
     strongroom("backup", "create", "--dir", "new")
     assert not problems("new", "backups-missing")
 
+with case("storage_from_an_older_copy_is_noticed"):
+    shutil.copytree("disk", "older")
+    make_key("new", "after the copy")
+    strongroom("backup", "create", "--dir", "new")
+    shutil.rmtree("disk")
+    Path("older").rename("disk")
+    assert problems("new", "backups-missing")
+    wait_for_backup("new")
+
 finish("backups_on_change")

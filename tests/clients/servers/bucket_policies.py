@@ -128,6 +128,14 @@ with case("backup_that_cannot_be_read_does_not_count"):
     allow()
     is_cured()
 
+with case("drill_is_recorded_if_a_missing_object_is_forbidden"):
+    # As S3 does if the right to list has a condition: 403 instead of 404.
+    deny = {"Effect": "Deny", "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::site/hsm/notes/*"]}
+    allow(None, deny)
+    strongroom("backup", "drill", "--dir", "prod", *KIT)
+    allow()
+    assert status("prod")["backups"]["last-drill"]
+
 with case("lost_right_to_list_is_noticed_without_a_change"):
     allow("s3:ListBucket")
     noticed("no ListBucket", "s3:ListBucket")

@@ -45,7 +45,11 @@ with case("lost_seal_is_noticed_on_schedule_and_at_once_by_doctor"):
     [message] = wait_for("the probe fails", lambda: problems("prod", "seal-failing"))
     assert f"{eager}:" in message
     eager.assert_alert("SealFailing")
-    assert attempt("doctor", "--dir", "prod").stdout.count("would not start again") == 2
+    assert attempt("status", "--dir", "prod").returncode == 0
+    doctor = attempt("doctor", "--dir", "prod")
+    assert doctor.stdout.count("would not start again") == 3 and "2 of 3 HSMs" in doctor.stdout, doctor.stdout
+    assert (doctor.returncode, attempt("status", "--dir", "prod").returncode) == (1, 1)
+    strongroom("status", "--ready", "--dir", "prod")
 
 with case("upgrade_stops_no_hsm_whose_seal_is_lost"):
     refused_as("step-failed", "upgrade", "--dir", "prod")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import messages
 from harness import case, finish, refused, strongroom, wait_for
-from harness.servers import INIT, KIT, OWNER, Server, labels, make_key, problems, wait_for_backup
+from harness.servers import INIT, KIT, OWNER, Server, killed_at, labels, make_key, problems, wait_for_backup
 
 
 def new_server(name, *options, **settings):
@@ -66,6 +66,22 @@ with case("restore_refuses_beside_an_earlier_successor"):
     assert spare.metric("strongroom_server_claimed") == 0
     refused("name empty servers", "restore", first, successor, "--dir", "copy", "--copy", *options)
     strongroom("restore", first, spare, "--dir", "again", "--force", *options)
+
+with case("restore_names_a_new_directory_and_asks_the_old_servers_again"):
+    old, new = new_server("f"), new_server("f")
+    strongroom("init", old, "--dir", "f", *INIT)
+    backup = strongroom("backup", "create", "--dir", "f").strip()
+    old.stop()
+    empty = Server(address=old.address)
+    refused("with --dir NEW --kit", "restore", backup, empty, "--dir", "f", *OWNER, "--yes")
+    empty.lose()
+    command = ["restore", backup, new, "--dir", "f-new", "--kit", "f/recovery-kit", *OWNER, "--yes"]
+    killed_at("restored on", *command)
+    old.start()
+    wait_for("it serves", lambda: old.get("/ready")[0] == 200)
+    refused(f"runs on {old}", *command)
+    old.stop()
+    strongroom(*command)
 
 if released := os.environ.get("RELEASED_PROGRAM"):
     with case("cluster_that_a_released_version_restored_is_noticed"):

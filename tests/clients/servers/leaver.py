@@ -113,10 +113,11 @@ with case("reclaim_wins_back_a_client_of_the_former_kit"):
     spare.lose()
 
 with case("status_and_report_name_disks_from_before_the_rotation"):
+    assert any("kit rotate --finish" in it for it in problems("prod", "earlier-access"))
     finish_rotation(2)
     refused_as("server-unavailable", "renew", "--dir", "old", *kit(1))
-    [disks] = [it for it in problems("prod", "earlier-access") if "disk" in it]
-    assert all(str(it) in disks for it in servers) and len(problems("prod", "earlier-access")) == 2
+    [disks] = problems("prod", "earlier-access")
+    assert all(str(it) in disks for it in servers)
     assert not report_certifies("No disk from before")
     first = servers[0]
     first.stop()

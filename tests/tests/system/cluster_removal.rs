@@ -123,13 +123,19 @@ fn an_old_copy_of_an_hsm_that_has_left_destroys_itself_where_the_cluster_hears_o
 fn of_two_hsms_one_leaves_while_applications_use_both() {
     let mut region = Region::cluster("pair", 2);
     region.wait_until_equal();
-    let config = region.variable("STRONGROOM_CONFIG").to_owned();
+    let (config, leaver) = (region.variable("STRONGROOM_CONFIG").to_owned(), region.id_of(1));
     let module = logged_in(Path::new(&config), region.variable("CLOUDHSM_PIN"));
     let report = Load::on(&module).run(|load| {
+        load.everybody_goes_on();
         region.resize(1);
         load.everybody_goes_on();
     });
     report.assert_nobody_noticed();
+    let exports = fs::read_dir(region.dir().join("departed-audit")).expect("the leaver's export");
+    let mut exports = exports.map(|it| it.expect("a file").path());
+    let export = exports.find(|it| it.to_string_lossy().contains(&leaver)).expect("its name");
+    let query = program("strongroom").args(["audit", "query"]).arg(export).text();
+    assert!(query.contains("create-object") || query.contains("generate"), "{query}");
 }
 
 #[test]

@@ -108,6 +108,11 @@ pub const FAMILIES: &[MetricFamily] = &[
         Status(|it| (it.phase() == ClusterPhase::Active).into()),
     ),
     family(
+        "replica_mismatch",
+        "Whether its state differs from other members', and no majority confirms it.",
+        Status(|it| it.problems_of(ProblemKind::ReplicaMismatch).next().is_some().into()),
+    ),
+    family(
         "has_majority",
         "1 if the HSM is in touch with a majority, which changes need, else 0.",
         Status(|it| has_majority(it).into()),

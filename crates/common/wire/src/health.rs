@@ -3,6 +3,8 @@
 
 use prost::{Enumeration, Message};
 
+use crate::cure::{Advice, CureContext, CureSpan};
+
 /// Something that an operator should know.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Problem {
@@ -15,6 +17,9 @@ pub struct Problem {
     /// What it is about. Version 0.3.0 leaves it out.
     #[prost(enumeration = "ProblemKind", tag = "3")]
     pub kind: i32,
+    /// The cures in the message. Versions up to 0.5.0 leave them out.
+    #[prost(message, repeated, tag = "4")]
+    pub cures: Vec<CureSpan>,
 }
 
 /// How bad a problem is, from least to worst.
@@ -25,7 +30,7 @@ pub enum Severity {
     Notice = 0,
     /// Keys work, but someone has to act.
     Warning = 1,
-    /// This HSM or gateway uses no key.
+    /// This HSM or gateway uses no key, or the keys are in danger.
     Outage = 2,
 }
 
@@ -185,13 +190,16 @@ pub enum ProblemKind {
     SigningKeyReplaced = 74,
     /// A resource that users share is near its limit, or a user is near its cap.
     LimitNear = 75,
+    /// Members have different states after the same log entry.
+    ReplicaMismatch = 76,
 }
 
 impl Problem {
     /// A problem with its kind's usual severity.
     #[must_use]
-    pub fn new(kind: ProblemKind, message: impl Into<String>) -> Self {
-        Self { severity: kind.severity().into(), message: message.into(), kind: kind.into() }
+    pub fn new(kind: ProblemKind, message: impl Into<Advice>) -> Self {
+        let Advice { text, cures } = message.into();
+        Self { severity: kind.severity().into(), message: text, kind: kind.into(), cures }
     }
 
     /// The same problem with another severity.
@@ -202,8 +210,21 @@ impl Problem {
 
     /// The same problem in other words.
     #[must_use]
-    pub fn with_message(&self, message: impl Into<String>) -> Self {
-        Self { severity: self.severity, message: message.into(), kind: self.kind }
+    pub fn with_message(&self, message: impl Into<Advice>) -> Self {
+        let Advice { text, cures } = message.into();
+        Self { severity: self.severity, message: text, kind: self.kind, cures }
+    }
+
+    /// Its message with the cures in it.
+    #[must_use]
+    pub fn advice(&self) -> Advice {
+        Advice { text: self.message.clone(), cures: self.cures.clone() }
+    }
+
+    /// The same problem with its cures printed for one cluster.
+    #[must_use]
+    pub fn printed(&self, context: &CureContext) -> Self {
+        self.with_message(self.advice().print(context))
     }
 
     /// Whether it stops the use of keys.
@@ -323,6 +344,7 @@ impl ProblemKind {
             Self::OneAdminSuffices => "one-admin-suffices",
             Self::SigningKeyReplaced => "signing-key-replaced",
             Self::LimitNear => "limit-near",
+            Self::ReplicaMismatch => "replica-mismatch",
             Self::NameUnresolved => "name-unresolved",
             Self::EarlierAccess => "earlier-access",
             Self::MemberListOutdated => "member-list-outdated",

@@ -26,6 +26,7 @@
 pub mod admin;
 pub mod appliance;
 pub mod backup;
+pub mod cure;
 pub mod frame;
 mod frame_message;
 pub mod greeting;

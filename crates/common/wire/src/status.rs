@@ -160,6 +160,21 @@ pub struct StatusReply {
     /// The kind of each of `warnings`. Version 0.3.0 leaves it empty.
     #[prost(enumeration = "ProblemKind", repeated, tag = "190")]
     pub warning_kinds: Vec<i32>,
+    /// The cures in `warnings`.
+    #[prost(message, repeated, tag = "215")]
+    pub warning_cures: Vec<crate::cure::CureSpan>,
+    /// Whether its warnings and problems have their cures as values. Versions up to 0.5.0 send only text.
+    #[prost(bool, tag = "216")]
+    pub has_cures: bool,
+    /// For how long an HSM without a majority uses keys; `u64::MAX` for ever. Versions up to 0.5.0 don't say.
+    #[prost(uint64, optional, tag = "217")]
+    pub cut_off_seconds: Option<u64>,
+    /// The Raft entry at which its state was last compared with another member's; 0 if it was not since its start.
+    #[prost(uint64, tag = "218")]
+    pub compared_at: u64,
+    /// Whether most members had one state there, and it had another.
+    #[prost(bool, tag = "219")]
+    pub is_contradicted: bool,
     /// The admins that failed logins have locked.
     #[prost(message, repeated, tag = "48")]
     pub locked_admins: Vec<LockedAdmin>,
@@ -215,6 +230,12 @@ pub struct StatusReply {
 }
 
 impl StatusReply {
+    /// The entry of an HSM in its member list.
+    #[must_use]
+    pub fn member(&self, hsm_id: &str) -> Option<&MemberStatus> {
+        self.members.iter().find(|it| it.hsm_id == hsm_id)
+    }
+
     /// Whether the HSM runs version 0.5.0 or a later one, which know level 4.
     #[must_use]
     pub fn is_at_least_0_5_0(&self) -> bool {

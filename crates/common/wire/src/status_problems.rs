@@ -1,8 +1,9 @@
 //! The problems in an HSM's status, each with its kind.
 //!
-//! HSMs and servers up to version 0.3.0 send only text. This is the one place that recognises a problem by its words.
+//! HSMs and servers up to version 0.3.0 send only text. This is the one place that recognises a problem's kind by its words.
 
 use crate::admin::StatusReply;
+use crate::cure::{Advice, CureSpan};
 use crate::health::{Problem, ProblemKind};
 
 /// Words of the released messages, which cannot change any more. The first match counts: a server's messages come first,
@@ -37,9 +38,11 @@ const RELEASED_MESSAGES: [(&str, ProblemKind); 25] = [
 
 impl StatusReply {
     /// Adds a problem to `warnings`, where released programs look for it.
-    pub fn warn(&mut self, kind: ProblemKind, message: impl Into<String>) {
-        self.warnings.push(message.into());
+    pub fn warn(&mut self, kind: ProblemKind, message: impl Into<Advice>) {
+        let (Advice { text, cures }, warning) = (message.into(), self.warnings.len() as u64);
+        self.warnings.push(text);
         self.warning_kinds.push(kind.into());
+        self.warning_cures.extend(cures.into_iter().map(|it| CureSpan { warning, ..it }));
     }
 
     /// The problems of `warnings`.
@@ -49,7 +52,9 @@ impl StatusReply {
                 Some(number) => ProblemKind::try_from(*number).unwrap_or(ProblemKind::Other),
                 None => released_kind(message),
             };
-            Problem::new(kind, message)
+            let own = self.warning_cures.iter().filter(|it| it.warning == index as u64);
+            let advice = Advice { text: message.clone(), cures: own.cloned().collect() };
+            self.with_cures(Problem::new(kind, advice))
         })
     }
 
@@ -59,7 +64,15 @@ impl StatusReply {
             0 => Problem { kind: released_kind(&problem.message).into(), ..problem.clone() },
             _ => problem.clone(),
         };
-        self.warning_problems().chain(self.problems.iter().map(with_kind))
+        let problems = self.problems.iter().map(with_kind).map(|it| self.with_cures(it));
+        self.warning_problems().chain(problems)
+    }
+
+    fn with_cures(&self, problem: Problem) -> Problem {
+        match self.has_cures {
+            true => problem,
+            false => problem.with_message(Advice::from_released(&problem.message)),
+        }
     }
 
     /// Its problems of one kind.
@@ -88,7 +101,9 @@ mod tests {
             "the server a: its KMIP gateway does not start: the cluster has no leader".to_owned();
         let status = StatusReply {
             warnings: vec!["one HSM only: its keys are lost with it".to_owned(), "new".to_owned()],
-            problems: vec![Problem { severity: Severity::Outage.into(), message, kind: 0 }],
+            problems: vec![
+                Problem::new(ProblemKind::Other, message).with_severity(Severity::Outage),
+            ],
             ..StatusReply::default()
         };
         let expected = [

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::cure::CureContext;
 use strongroom_wire::health::{Problem, Severity};
 use strongroom_wire::message::{JoinPolicy, MemberRole};
 
-use crate::inspector::{HsmSample, SampleError, StatusLevel};
+use crate::inspector::{ClusterFolder, HsmSample, SampleError, StatusLevel};
 use crate::model::{Cluster, Hsm};
 use crate::monitor::{HsmMonitor, HsmReading, RateHistory};
 use crate::view::text::counted;
@@ -105,6 +106,28 @@ impl ClusterView {
         })
     }
 
+    /// The folder's, with what the HSMs know of appliances.
+    pub(crate) fn cure_context(&self, folder: &ClusterFolder) -> CureContext {
+        let standing = self.status().and_then(StatusReply::appliance_standing);
+        let mut context = folder.cures.clone();
+        context.takes_appliances_only |= standing.is_some_and(|it| it.ordinary.is_empty());
+        context
+    }
+
+    pub(crate) fn has_majority(&self) -> bool {
+        let voters = || self.nodes.iter().filter(|node| node.is_voter());
+        2 * voters().filter(|node| node.votes()).count() > voters().count()
+    }
+
+    /// How long HSMs without a majority use keys.
+    fn cut_off_period(&self) -> String {
+        match self.status().and_then(|it| it.cut_off_seconds) {
+            Some(u64::MAX) => "without a limit".to_owned(),
+            Some(seconds) => format!("for {} min, by the cut-off policy", seconds.div_ceil(60)),
+            None => "for as long as the cut-off policy allows".to_owned(),
+        }
+    }
+
     pub(crate) fn summary(&self) -> HealthSummary {
         let count =
             |test: fn(&NodeView) -> bool| self.nodes.iter().filter(|node| test(node)).count();
@@ -148,7 +171,7 @@ impl ClusterView {
             ),
             0 => warning(
                 "Changes stop if one more HSM fails",
-                &format!("{vote_count} Existing keys would still work."),
+                &format!("{vote_count} Existing keys would then work {}.", self.cut_off_period()),
             ),
             spare => {
                 let vote_count = match self.zone_with_more_votes_than(votes - needed) {
@@ -319,6 +342,16 @@ mod tests {
             assert_eq!(health.summary().headline, headline);
             assert_eq!(health.warnings().len(), 1);
         }
+    }
+
+    #[test]
+    fn verdict_names_the_limit_of_keys_without_a_majority() {
+        let status = StatusReply { cut_off_seconds: Some(3600), ..StatusReply::default() };
+        let best = Some(Arc::new(HsmSample { status, ..HsmSample::default() }));
+        let health = ClusterView { nodes: "Lvx".chars().map(node).collect(), best };
+        assert!(
+            health.summary().detail.ends_with("would then work for 60 min, by the cut-off policy.")
+        );
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use strongroom_monitoring::{DrillResult, HostReport};
 use strongroom_wire::admin::{LoadReply, StatusReply};
+use strongroom_wire::cure::{Cure, CureContext, DeploymentMode};
 use strongroom_wire::health::Problem;
 
 /// Looks at clusters, and changes nothing. The console passes only ids that the API has shown to the viewer.
@@ -99,10 +100,8 @@ pub enum StatusLevel {
 /// A cluster's files on the console's machine.
 #[derive(Debug)]
 pub struct ClusterFolder {
-    /// The folder, quoted for a shell.
-    pub dir: String,
-    /// Who adds and removes its HSMs.
-    pub manager: ClusterManager,
+    /// Its path, and how it is run.
+    pub cures: CureContext,
     /// The owner's certificate. The file is missing until the cluster is initialised.
     pub customer_ca: PathBuf,
     /// The last `strongroom backup drill`.
@@ -113,15 +112,15 @@ pub struct ClusterFolder {
     pub exports: Vec<AuditExport>,
 }
 
-/// Who adds and removes a cluster's HSMs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClusterManager {
-    /// The control plane's API, and so the console's forms.
-    Api,
-    /// `strongroom up`.
-    Up,
-    /// The owner of a cluster of servers, with `strongroom add` and `replace`.
-    Owner,
+impl ClusterFolder {
+    pub(crate) fn is_run_by(&self, mode: DeploymentMode) -> bool {
+        self.cures.mode == Some(mode)
+    }
+
+    /// A command for this cluster, as it is typed.
+    pub(crate) fn line(&self, command: Cure) -> String {
+        command.command_line(&self.cures)
+    }
 }
 
 /// A file from `strongroom audit export`.

@@ -43,8 +43,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub use api::{AccountResources, Api, Service, SignedInUser, Subnet};
 pub use auditor::AuditorLogin;
 pub use inspector::{
-    AuditExport, ClusterFolder, ClusterInspector, ClusterManager, Finding, HsmDiagnostics,
-    HsmSample, HsmSampler, SampleError, StatusLevel, VerifiedRange,
+    AuditExport, ClusterFolder, ClusterInspector, Finding, HsmDiagnostics, HsmSample, HsmSampler,
+    SampleError, StatusLevel, VerifiedRange,
 };
 pub use server::ConsoleListener;
 pub use sessions::SessionStore;

@@ -14,6 +14,7 @@ use std::sync::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use strongroom_seal::write_atomically;
 use strongroom_wire::health::{Problem, ProblemKind};
+use strongroom_wire::{advice, command};
 
 use crate::error::Error;
 use crate::lock;
@@ -125,9 +126,9 @@ pub fn held_backups(folder: &Path) -> Option<Problem> {
     };
     let message = format!(
         "the expiry or deletion of {names} is held back, because the clock has jumped or the control plane was \
-         down. If the clock is right, run `strongroom confirm-clock`"
+         down. If the clock is right, run "
     );
-    Some(Problem::new(ProblemKind::BackupExpiryHeld, message))
+    Some(Problem::new(ProblemKind::BackupExpiryHeld, advice![message, command!("confirm-clock")]))
 }
 
 fn load(folder: &Path) -> Option<ClockReadings> {

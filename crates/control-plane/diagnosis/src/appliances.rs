@@ -5,24 +5,12 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use strongroom_description::{HsmDescription, ServerInfo};
 use strongroom_files::escape;
-use strongroom_planner::with_appliance_options;
 use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::driver::{ServerClient, in_parallel};
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::{Problem, ProblemKind};
-
-/// Adds the options for an appliance to the commands that need them.
-pub(crate) fn complete_cure(
-    cluster_dir: &ClusterDir,
-    status: &StatusReply,
-    message: &str,
-) -> String {
-    let cluster = status.appliance_standing().and_then(|it| Some((it, cluster_dir.find().ok()??)));
-    let Some((standing, description)) = cluster else { return message.to_owned() };
-    let cluster = (&description, status.appliance_rules());
-    with_appliance_options(message, cluster, standing.ordinary.is_empty())
-}
+use strongroom_wire::{advice, command};
 
 /// Asks the appliances among these HSMs for the traces of an unfinished `appliance set`.
 pub(crate) fn settings_problems<'a>(
@@ -39,18 +27,19 @@ pub(crate) fn settings_problems<'a>(
         server.map(|it| it.open()?.call_for_info(&ServerRequest::Describe)).transpose()
     });
     let servers = hsms.iter().zip(infos).filter_map(|(hsm, it)| Some((hsm.name(), it.ok()??)));
-    compare_settings(&servers.collect::<Vec<_>>(), &cluster_dir.dir_option())
+    compare_settings(&servers.collect::<Vec<_>>())
 }
 
-fn compare_settings(servers: &[(String, ServerInfo)], dir_option: &str) -> Vec<Problem> {
+fn compare_settings(servers: &[(String, ServerInfo)]) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut holders = BTreeMap::<&str, BTreeMap<&str, Vec<&str>>>::new();
     for (name, info) in servers {
         if info.has_pending_settings {
-            let message = format!(
-                "{name} has stored settings that it will use only after a restart. If no `strongroom appliance \
-                 set{dir_option}` is running, repeat that command with its options"
-            );
+            let message = advice![
+                format!("{name} has stored settings that it will use only after a restart. If no "),
+                command!("appliance set"),
+                " is running, repeat that command with its options",
+            ];
             problems.push(Problem::new(ProblemKind::SettingsPending, message));
         }
         for (option, value) in &info.settings {
@@ -62,12 +51,11 @@ fn compare_settings(servers: &[(String, ServerInfo)], dir_option: &str) -> Vec<P
             format!("{} on {}", if value.is_empty() { "none" } else { value }, names.join(", "))
         };
         let values = values.into_iter().map(describe).collect::<Vec<_>>().join("; ");
-        let message = format!(
-            "the appliances differ in {option}: {values}. Unless that is intended, run `strongroom appliance \
-             set{dir_option}` with that option"
-        );
-        problems
-            .push(Problem::new(ProblemKind::SettingsDiffer, escape::line(&message).to_string()));
+        let cause =
+            format!("the appliances differ in {option}: {values}. Unless that is intended, run ");
+        let message =
+            advice![&*escape::line(&cause), command!("appliance set"), " with that option"];
+        problems.push(Problem::new(ProblemKind::SettingsDiffer, message));
     }
     problems
 }

@@ -2,14 +2,15 @@
 
 use serde_json::{Value, json};
 use strongroom_description::HsmDescription;
-use strongroom_files::escape::shell_quote;
 use strongroom_pki::calendar;
 use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::driver::{ServerClient, other_clusters};
 use strongroom_provisioner::operations::drill::age_text;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::backup::{BackupReport, DivergedBackup};
+use strongroom_wire::cure::Cure;
 use strongroom_wire::health::{Problem, ProblemKind};
+use strongroom_wire::{advice, command};
 
 /// For this long after a restore, `status` asks the old servers. Later their addresses are likely somebody else's.
 const FORMER_SERVERS_DAYS: u64 = 90;
@@ -50,18 +51,21 @@ pub(crate) fn to_text(report: &BackupReport) -> String {
 
 /// The diverged clusters whose backups are at this server's destination.
 pub(crate) fn diverged_backups(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Problem> {
-    let (option, rescue) =
-        (cluster_dir.dir_option(), rescue_command(cluster_dir, status, "other.backup"));
     let describe = |backup: &DivergedBackup| {
-        let message = format!(
-            "another cluster with this id, then on {}, has made a backup that may have keys that this one lacks. If this \
-             cluster is the right one, make sure that the other is stopped; this one may have its names by now. \
-             To rescue its keys, run `strongroom backup fetch {} --out \
-             other.backup{option}` and `{rescue}`. Then `strongroom renew --reclaim{option}` wins back its \
-             clients and ends this warning",
-            other_clusters::server_list(&backup.servers),
-            shell_quote(&backup.name),
-        );
+        let message = advice![
+            format!(
+                "another cluster with this id, then on {}, has made a backup that may have keys that this one lacks. If \
+                 this cluster is the right one, make sure that the other is stopped; this one may have its names by now. \
+                 To rescue its keys, run ",
+                other_clusters::server_list(&backup.servers),
+            ),
+            command!("backup fetch {} --out other.backup", backup.name),
+            " and ",
+            rescue_command(cluster_dir, status, "other.backup"),
+            ". Then ",
+            command!("renew --reclaim"),
+            " wins back its clients and ends this warning",
+        ];
         Problem::new(ProblemKind::ClusterDiverged, message)
     };
     status.backups.iter().flat_map(|report| &report.diverged).map(describe).collect()
@@ -78,23 +82,24 @@ pub(crate) fn returned_servers(cluster_dir: &ClusterDir, status: &StatusReply) -
     let message = format!(
         "the cluster that this one was restored from still runs on {}, and keys that clients make there are missing \
          here. If this cluster is the right one, keep clients away from those servers, let them make a last backup, and \
-         stop them. `{}` rescues keys from that backup",
+         stop them. ",
         found.join(", "),
-        rescue_command(cluster_dir, status, "FILE"),
     );
+    let message = advice![
+        message,
+        rescue_command(cluster_dir, status, "FILE"),
+        " rescues keys from that backup"
+    ];
     (!found.is_empty()).then(|| Problem::new(ProblemKind::ClusterDiverged, message))
 }
 
 /// A cluster that requires appliances takes no key from a copy.
-fn rescue_command(cluster_dir: &ClusterDir, status: &StatusReply, file: &str) -> String {
+fn rescue_command(cluster_dir: &ClusterDir, status: &StatusReply, file: &str) -> Cure {
     if status.requires_appliances() {
-        return format!(
-            "strongroom backup rescue {file} --label LABEL{}",
-            cluster_dir.dir_option()
-        );
+        return command!("backup rescue {} --label LABEL", file);
     }
-    let dir = shell_quote(&cluster_dir.dir().to_string_lossy());
-    format!("strongroom restore {file} SERVER --copy --replicate-to {dir} --kit KIT --dir rescue")
+    let dir = cluster_dir.dir().display();
+    command!("restore {} SERVER --copy --replicate-to {} --kit KIT --dir rescue", file, dir)
 }
 
 #[cfg(test)]
@@ -111,9 +116,9 @@ mod tests {
             let appliances = Some(ApplianceRules { is_required, ..ApplianceRules::default() });
             let ownership = Some(Ownership { appliances, ..Ownership::default() });
             let status = StatusReply { ownership, ..StatusReply::default() };
-            rescue_command(&OwnerDir::at("prod".as_ref()), &status, "FILE")
+            rescue_command(&OwnerDir::at("prod".as_ref()), &status, "FILE").words.join(" ")
         };
-        assert!(command(true).starts_with("strongroom backup rescue FILE --label"));
+        assert!(command(true).starts_with("backup rescue FILE --label"));
         assert!(command(false).contains("--copy --replicate-to"));
     }
 }

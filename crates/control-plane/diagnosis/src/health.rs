@@ -6,21 +6,25 @@ use strongroom_description::{ClusterDescription, GatewayKind, HsmDescription};
 use strongroom_files::escape::shell_quote;
 use strongroom_kit::callers::CallerRole;
 use strongroom_pki::calendar;
+use strongroom_planner::impairment;
+use strongroom_protocols::message_kinds::with_gateway_cure;
 use strongroom_protocols::server::ServerRequest;
-use strongroom_provisioner::admin::{CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment_problem};
+use strongroom_provisioner::admin::{CLOCK_SKEW_SECONDS_MAX, clock_offset};
 use strongroom_provisioner::certificates::expiry;
+use strongroom_provisioner::client_config;
 use strongroom_provisioner::directory::{ClusterDir, OwnerDir};
+use strongroom_provisioner::driver::ServerClient;
 use strongroom_provisioner::driver::crashes::logged_errors;
-use strongroom_provisioner::driver::{DeploymentMode, ServerClient};
-use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Error, Result};
 use strongroom_region::api::RegionApi;
 use strongroom_region::{control, gateway};
 use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::cure::DeploymentMode;
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
 use strongroom_wire::message::ClusterPhase;
 use strongroom_wire::ownership::NamedCredential;
 use strongroom_wire::refusal::RefusalKind;
+use strongroom_wire::{advice, command};
 
 use crate::{backups, cures};
 
@@ -37,18 +41,42 @@ pub(crate) fn of_hsm(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Prob
         Problem::new(ProblemKind::HsmNotServing, message)
     });
     let reported = status.all_problems().filter(|it| it.kind() != ProblemKind::GatewayDown);
-    let fitted = |problem: Problem| {
-        let messages = cures::fit_to_hsm(cluster_dir, status, &problem).into_iter();
-        messages.map(move |message| problem.with_message(message))
+    let twin = (!status.twin.is_empty()).then(|| {
+        let (id, twin) = (&status.hsm_id, &status.twin);
+        Problem::new(
+            ProblemKind::DuplicateHsm,
+            format!("two HSMs run as {id}: the copy on {twin} is fenced. Stop it"),
+        )
+    });
+    let complete = |problem: Problem| match problem.kind() {
+        ProblemKind::NoLeader => vec![problem.with_message(cures::no_leader())],
+        _ => cures::for_each_user(cluster_dir, status, problem),
     };
-    impairment_problem(cluster_dir, status)
-        .into_iter()
+    (impairment(status).or(twin).into_iter())
         .chain(state)
-        .chain(reported)
-        .flat_map(fitted)
+        .chain(reported.flat_map(complete))
         .chain(backups::diverged_backups(cluster_dir, status))
         .chain(file_seal(cluster_dir, status))
         .collect()
+}
+
+/// What ends in lost keys or wrong answers unless somebody acts, although keys still work. It makes `status` and
+/// `doctor` fail.
+pub(crate) fn critical<'a>(
+    statuses: impl Iterator<Item = &'a StatusReply> + Clone,
+) -> Vec<Problem> {
+    let mismatches = statuses.clone().flat_map(|it| it.problems_of(ProblemKind::ReplicaMismatch));
+    let members = statuses.clone().map(|it| it.members.len()).max().unwrap_or(0);
+    let sealed_out =
+        statuses.filter(|it| it.problems_of(ProblemKind::SealFailing).next().is_some()).count();
+    let power_cut = (2 * sealed_out > members).then(|| {
+        let message = format!(
+            "{sealed_out} of {members} HSMs would not start again, so a power cut would end the cluster: repair their \
+             seals now, and stop none of them"
+        );
+        Problem::new(ProblemKind::SealFailing, message)
+    });
+    mismatches.chain(power_cut).map(|it| it.with_severity(Severity::Outage)).collect()
 }
 
 fn file_seal(cluster_dir: &ClusterDir, status: &StatusReply) -> Option<Problem> {
@@ -59,10 +87,8 @@ fn file_seal(cluster_dir: &ClusterDir, status: &StatusReply) -> Option<Problem> 
 }
 
 /// The failed gateways of the server whose HSM has reported `status`.
-pub(crate) fn of_server_gateways(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Problem> {
-    let outage = |it: Problem| {
-        it.with_message(cures::fit(cluster_dir, &it.message)).with_severity(Severity::Outage)
-    };
+pub(crate) fn of_server_gateways(status: &StatusReply) -> Vec<Problem> {
+    let outage = |it: Problem| with_gateway_cure(it).with_severity(Severity::Outage);
     status.problems_of(ProblemKind::GatewayDown).map(outage).collect()
 }
 
@@ -112,9 +138,8 @@ pub(crate) fn of_gateway_set_up(
                 }
                 Some(_) => return None,
             };
-        let (server, gateway, cure) = (hsm.whereabouts(), kind.title(), cures::renew(cluster_dir));
-        let message = format!("the server {server}: {gateway} {what}: {cure}");
-        Some(Problem::new(problem_kind, message).with_severity(severity))
+        let cause = format!("the server {}: {} {what}", hsm.whereabouts(), kind.title());
+        Some(cures::by_renewal(problem_kind, cause).with_severity(severity))
     };
     description.gateway_kinds().filter_map(problem).collect()
 }
@@ -136,34 +161,24 @@ pub(crate) fn of_services(cluster_dir: &ClusterDir) -> Vec<Problem> {
         expiry::read_chain(&OwnerDir::new(cluster_dir).caller(CallerRole::Operator).certificate);
     let expiring =
         operator.iter().filter_map(|certificate| expiry::warning("operator.crt", certificate));
-    let cure = |what| format!("{what}: {}", cures::renew(cluster_dir));
-    problems
-        .extend(expiring.map(|what| Problem::new(ProblemKind::CertificateExpiring, cure(what))));
-    for problem in &mut problems {
-        problem.message = cures::fit(cluster_dir, &problem.message);
-    }
+    problems.extend(expiring.map(|it| cures::by_renewal(ProblemKind::CertificateExpiring, it)));
     problems
 }
 
 /// The named credentials that expire within a month, or have done so in the last.
-pub(crate) fn of_credentials(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Problem> {
+pub(crate) fn of_credentials(status: &StatusReply) -> Vec<Problem> {
     let now = calendar::now();
     let credentials =
         status.ownership.iter().flat_map(|it| &it.credentials).filter(|it| it.is_near_expiry(now));
     let describe = |it: &NamedCredential| {
         let (name, time) = (shell_quote(&it.name), calendar::extended_time(it.expires));
-        let command = format!(
-            "strongroom credential add {name} --role {} --out DIR{}",
-            it.role,
-            cluster_dir.dir_option()
-        );
         let verb = if it.expires > now { "is" } else { "was" };
-        Problem::new(
-            ProblemKind::CertificateExpiring,
-            format!(
-                "the credential {name} {verb} valid until {time}: run `{command}`, or revoke it"
-            ),
-        )
+        let message = advice![
+            format!("the credential {name} {verb} valid until {time}: run "),
+            command!("credential add {} --role {} --out DIR", it.name, it.role),
+            ", or revoke it",
+        ];
+        Problem::new(ProblemKind::CertificateExpiring, message)
     };
     credentials.map(describe).collect()
 }
@@ -200,11 +215,11 @@ impl ClientView {
         }
         let expiring = expiry::owner_certificates(cluster_dir, status)
             .filter_map(|(name, certificate)| expiry::warning(name, &certificate));
-        let cure = |what| format!("{what}: {}", cures::renew(cluster_dir));
-        let admission = expiry::admission_warnings(cluster_dir, status)
-            .map(|(what, cure)| format!("{what}: {cure}"));
-        let messages = expiring.map(cure).chain(admission);
-        view.problems.extend(messages.map(|it| Problem::new(ProblemKind::CertificateExpiring, it)));
+        let kind = ProblemKind::CertificateExpiring;
+        view.problems.extend(expiring.map(|it| cures::by_renewal(kind, it)));
+        let admission = expiry::admission_warnings(cluster_dir, status);
+        view.problems
+            .extend(admission.map(|(what, cure)| Problem::new(kind, format!("{what}: {cure}"))));
 
         let serves = matches!(status.state(), HsmState::Serving | HsmState::CutOff)
             && matches!(status.phase(), ClusterPhase::Initialized | ClusterPhase::Active);
@@ -255,7 +270,7 @@ mod tests {
             let credentials = vec![NamedCredential { expires, ..NamedCredential::default() }];
             let ownership = Some(Ownership { credentials, ..Ownership::default() });
             let status = StatusReply { ownership, ..StatusReply::default() };
-            !of_credentials(&ClusterDir::at("prod".as_ref()), &status).is_empty()
+            !of_credentials(&status).is_empty()
         };
         assert_eq!([-31, -29, 29, 31].map(is_reported), [false, true, true, false]);
     }

@@ -7,20 +7,21 @@ use std::path::Path;
 
 use strongroom_audit_tools::verify;
 use strongroom_console::{
-    AuditExport, ClusterDirectory, ClusterFolder, ClusterInspector, ClusterManager, HsmDiagnostics,
-    HsmSample, HsmSampler, ListedCluster, ListedHsm, SampleError, VerifiedRange,
+    AuditExport, ClusterDirectory, ClusterFolder, ClusterInspector, HsmDiagnostics, HsmSample,
+    HsmSampler, ListedCluster, ListedHsm, SampleError, VerifiedRange,
 };
 use strongroom_description::HsmDescription;
 use strongroom_files::escape::shell_quote;
-use strongroom_provisioner::admin::{AdminClient, impairment};
+use strongroom_planner::impairment;
+use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::directory::{ClusterDir, Region, read_json};
-use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::{Error, Result, certificates, driver, usage};
 use strongroom_wire::admin::{LoadReply, StatusReply};
+use strongroom_wire::cure::CureContext;
 use strongroom_wire::health::Problem;
 
 use crate::member_cures::unfinished_commands;
-use crate::{doctor, health};
+use crate::{cures, doctor, health};
 
 /// Shows the console the clusters of this region.
 pub struct RegionInspector(pub Region);
@@ -61,8 +62,7 @@ impl ClusterInspector for RegionInspector {
         let mut exports: Vec<_> = entries.filter_map(|entry| export(&entry)).collect();
         exports.sort_by(|a, b| a.name.cmp(&b.name));
         ClusterFolder {
-            dir: quoted(region.dir()),
-            manager: manager(&region),
+            cures: with_dir(region.cure_context()),
             customer_ca: region.customer_ca().certificate,
             drill: read_json(&region.last_drill()).ok().flatten(),
             exports_dir: quoted(&region.shared_audit()),
@@ -124,15 +124,18 @@ impl AdminSampler {
             answer => answer?,
         };
         self.connection = Some(hsm);
+        let (dir, context) =
+            (&self.cluster_dir, with_dir(cures::context(&self.cluster_dir, Some(&status))));
+        let print = |problems: &[Problem]| problems.iter().map(|it| it.printed(&context)).collect();
+        let of_services = [
+            health::of_services(dir),
+            health::of_server_gateways(&status),
+            cluster_problems(dir, &status),
+        ];
         Ok(HsmSample {
-            trouble: impairment(&self.cluster_dir, &status),
-            problems: health::of_hsm(&self.cluster_dir, &status),
-            service_problems: [
-                health::of_services(&self.cluster_dir),
-                health::of_server_gateways(&self.cluster_dir, &status),
-                cluster_problems(&self.cluster_dir, &status),
-            ]
-            .concat(),
+            trouble: impairment(&status).map(|it| it.printed(&context).message),
+            problems: print(&health::of_hsm(dir, &status)),
+            service_problems: print(&of_services.concat()),
             status,
             load,
             fingerprint: self.fingerprint,
@@ -157,17 +160,14 @@ fn cluster_problems(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Probl
         return Vec::new();
     }
     let mut problems = unfinished_commands(cluster_dir, status);
-    problems.extend(health::of_credentials(cluster_dir, status));
+    problems.extend(health::of_credentials(status));
     problems.extend(health::of_backup_key(cluster_dir));
     problems
 }
 
-fn manager(cluster_dir: &ClusterDir) -> ClusterManager {
-    match cluster_dir.deployment() {
-        DeploymentMode::Up => ClusterManager::Up,
-        DeploymentMode::ControlPlane => ClusterManager::Api,
-        DeploymentMode::Servers => ClusterManager::Owner,
-    }
+/// The console's reader may have another default directory.
+fn with_dir(context: CureContext) -> CureContext {
+    CureContext { names_dir: true, ..context }
 }
 
 fn find(cluster_dir: &ClusterDir, hsm_id: &str) -> Result<HsmDescription> {

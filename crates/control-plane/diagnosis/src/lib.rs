@@ -1,6 +1,6 @@
 //! Finds out what is wrong with a region, and says how to fix it. It changes nothing.
 //!
-//! `health` is the one model of problems, and `cures` completes their commands.
+//! `health` is the one model of problems, and `cures` knows what to print their cures for.
 //! [`status`], [`doctor`] and the console's [`inspector`] show it.
 
 #![forbid(unsafe_code)]

@@ -1,21 +1,21 @@
 //! What to do about an HSM that is no working member, if its error does not say. All these commands need a leader.
 
 use strongroom_description::HsmDescription;
-use strongroom_files::escape::shell_quote;
 use strongroom_planner::{can_give_receipt, mismatches, with_outdated_membership};
 use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::directory::ClusterDir;
-use strongroom_provisioner::driver::{DeploymentMode, ServerClient};
+use strongroom_provisioner::driver::ServerClient;
 use strongroom_provisioner::{Error, Result};
 use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::cure::{Advice, Cure, DeploymentMode};
 use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::message::MemberRole;
 use strongroom_wire::ownership::{CommandKind, UnfinishedCommand};
 use strongroom_wire::refusal::RefusalKind;
+use strongroom_wire::{advice, command};
 
 /// The owner's commands that the cluster has a record of, and whose work is not done.
 pub(crate) fn unfinished_commands(cluster_dir: &ClusterDir, best: &StatusReply) -> Vec<Problem> {
-    let option = cluster_dir.dir_option();
     if best.state() == HsmState::Waiting && cluster_dir.deployment() == DeploymentMode::Servers {
         let message = "no server that responds has a cluster: if `strongroom init` or `restore` was interrupted, repeat it";
         return vec![Problem::new(ProblemKind::CommandUnfinished, message)];
@@ -28,16 +28,16 @@ pub(crate) fn unfinished_commands(cluster_dir: &ClusterDir, best: &StatusReply) 
     let describe = |record: &UnfinishedCommand| {
         let absent = record.not_joined(&best.members).next();
         let give_up = absent.filter(|_| record.kind() == CommandKind::Members).map(|it| {
-            format!(
-                ", or give the new server up: `strongroom leave {} --force{option}`",
-                shell_quote(&it.name)
-            )
+            advice![", or give the new server up: ", command!("leave {} --force", it.name)]
         });
-        let message = format!(
-            "a command is unfinished, or still running: with the recovery kit, run `strongroom {}{option}`{}",
-            record.text,
-            give_up.unwrap_or_default()
-        );
+        let new = record.joining.first().filter(|_| record.leaving.is_some() && !record.distrusted);
+        let give_up = give_up
+            .or_else(|| Some(advice![", or keep the old server: ", command!("add {}", new?.name)]));
+        let message = advice![
+            "a command is unfinished, or still running: with the recovery kit, run ",
+            Cure::from_words(&record.text),
+            give_up.unwrap_or_default(),
+        ];
         Problem::new(ProblemKind::CommandUnfinished, message)
     };
     records.map(describe).collect()
@@ -80,27 +80,24 @@ impl MemberState<'_> {
     }
 
     /// The end of the advice for an unfinished removal, if the HSM can't confirm that it has destroyed its secrets.
-    fn forced_removal_advice(&self) -> String {
+    fn forced_removal_advice(&self) -> Advice {
         let responds = self.status.as_ref().is_ok_and(can_give_receipt);
         if responds || self.role.is_none() || !self.hsm.leaves_cleanly() {
-            return String::new();
+            return Advice::default();
         }
-        let (name, option) = (self.hsm.name(), self.cluster_dir.dir_option());
-        let name = shell_quote(&name);
         // `leave` would drop the successor.
-        let has_successor = self.hsm.leaving.as_ref().is_some_and(|it| it.successor.is_some());
-        let verb = if has_successor { "replace" } else { "leave" };
-        format!(". If it is lost or has no data, run `strongroom {verb} {name} --force{option}`")
+        let command = match self.hsm.leaving.as_ref().is_some_and(|it| it.successor.is_some()) {
+            true => command!("replace {} --force", self.hsm.name()),
+            false => command!("leave {} --force", self.hsm.name()),
+        };
+        advice![". If it is lost or has no data, run ", command]
     }
 
     fn cure_by_up(&self) -> Option<Problem> {
-        let Self { cluster_dir, hsm, .. } = self;
-        let (id, option) = (&hsm.hsm_id, cluster_dir.dir_option());
+        let (Self { cluster_dir, hsm, .. }, id) = (self, &self.hsm.hsm_id);
         let unfinished = |kind| {
-            let forced = self.forced_removal_advice();
-            let message =
-                format!("{id} is yet to join or leave: run `strongroom up{option}`{forced}");
-            Problem::new(kind, message)
+            let cause = format!("{id} is yet to join or leave: run ");
+            Problem::new(kind, advice![cause, command!("up"), self.forced_removal_advice()])
         };
         let cause = match self.state() {
             _ if self.is_joining() => return Some(unfinished(ProblemKind::JoinUnfinished)),
@@ -110,69 +107,60 @@ impl MemberState<'_> {
             None if cluster_dir.zeroised_record(hsm).exists() => "is zeroised",
             _ => return None,
         };
-        let message = format!("{id} {cause}: run `strongroom replace {id}{option}`");
+        let message = advice![format!("{id} {cause}: run "), command!("replace {}", id)];
         Some(Problem::new(ProblemKind::HsmDataLost, message))
     }
 
     /// Whether the server does not fit the cluster at all.
     fn mismatch(&self) -> Option<Problem> {
-        let Self { cluster_dir, hsm, .. } = self;
+        let hsm = self.hsm;
         if self.has_joined() && self.role.is_none() && hsm.leaving.is_none() {
-            let message = mismatches::unlisted_server(hsm, &cluster_dir.dir_option());
+            let message = mismatches::unlisted_server(hsm);
             return Some(Problem::new(ProblemKind::DirectoryOutdated, message));
         }
-        let message = mismatches::too_old(
-            hsm,
-            self.status.as_ref().ok()?,
-            self.best.level,
-            &cluster_dir.dir_option(),
-        )?;
+        let message = mismatches::too_old(hsm, self.status.as_ref().ok()?, self.best.level)?;
         Some(Problem::new(ProblemKind::VersionTooOld, message))
     }
 
     fn cure_by_owner(&self) -> Option<Problem> {
-        let (name, option) = (self.hsm.location()?, self.cluster_dir.dir_option());
-        let command =
-            |verb| format!("`strongroom {verb} {}{option}`", shell_quote(&name.to_string()));
-        let (add, leave, replace) = (command("add"), command("leave"), command("replace"));
-        let forced = self.forced_removal_advice();
-        let (kind, message) = match self.status {
-            _ if self.hsm.leaving.is_some() => (
-                ProblemKind::RemovalUnfinished,
-                format!("the removal of {name} is not finished: run {leave}{forced}"),
-            ),
+        let name = self.hsm.location()?;
+        let (add, replace) = (command!("add {}", name), command!("replace {}", name));
+        let (kind, cause, cure) = match self.status {
+            _ if self.hsm.leaving.is_some() => {
+                let cause = format!("the removal of {name} is not finished: run ");
+                let message =
+                    advice![cause, command!("leave {}", name), self.forced_removal_advice()];
+                return Some(Problem::new(ProblemKind::RemovalUnfinished, message));
+            }
             _ if self.is_joining() || !self.has_joined() => (
                 ProblemKind::JoinUnfinished,
-                format!("{name} has not joined the cluster yet: run {add}"),
+                format!("{name} has not joined the cluster yet:"),
+                add,
             ),
-            Ok(status) if status.state() == HsmState::Waiting => (
-                ProblemKind::HsmDataLost,
-                format!("the HSM of {name} has lost its data: run {replace}"),
-            ),
+            Ok(status) if status.state() == HsmState::Waiting => {
+                (ProblemKind::HsmDataLost, format!("the HSM of {name} has lost its data:"), replace)
+            }
             // Its own problem has the cure.
             Ok(status) if status.ahead_by > 0 => return None,
             Ok(status) if !with_outdated_membership(&[self.best, status]).is_empty() => (
                 ProblemKind::MemberListOutdated,
-                format!(
-                    "{name} was away while all the members that it knows were replaced: run {add}"
-                ),
+                format!("{name} was away while all the members that it knows were replaced:"),
+                add,
             ),
             Err(Error::ServerUnreachable { .. }) => (
                 ProblemKind::ServerUnreachable,
-                format!(
-                    "if {name} is lost for good, set up a new server under that name, and run {replace}"
-                ),
+                format!("if {name} is lost for good, set up a new server under that name, and"),
+                replace,
             ),
             Err(Error::Server { kind: RefusalKind::HsmStart, .. }) if self.is_zeroised_server() => {
-                (ProblemKind::HsmDataLost, format!("the HSM of {name} is zeroised: run {replace}"))
+                (ProblemKind::HsmDataLost, format!("the HSM of {name} is zeroised:"), replace)
             }
-            Err(Error::Server { kind: RefusalKind::HsmStart, .. }) => (
-                ProblemKind::HsmDown,
-                format!("if the data of {name}'s HSM is damaged, run {replace}"),
-            ),
+            Err(Error::Server { kind: RefusalKind::HsmStart, .. }) => {
+                (ProblemKind::HsmDown, format!("if the data of {name}'s HSM is damaged,"), replace)
+            }
             _ => return None,
         };
-        Some(Problem::new(kind, message))
+        Some(Problem::new(kind, advice![cause, " run ", cure]))
     }
 
     fn is_zeroised_server(&self) -> bool {

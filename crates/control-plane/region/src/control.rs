@@ -20,10 +20,12 @@ use strongroom_description::ClusterDescription;
 use strongroom_hsm::{LogDestination, start_detached};
 use strongroom_provisioner::directory::addresses::{ZONES, hsm_location};
 use strongroom_provisioner::directory::{ClusterDir, Region, clusters, create_private_dir};
-use strongroom_provisioner::driver::{DeploymentMode, Process};
+use strongroom_provisioner::driver::Process;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
 use strongroom_seal_providers::SealSettingExt;
+use strongroom_wire::cure;
+use strongroom_wire::cure::DeploymentMode;
 use strongroom_wire::health::{Problem, ProblemKind};
 use zeroize::Zeroizing;
 
@@ -171,8 +173,8 @@ pub fn crash(region: &Region) -> Option<Problem> {
 pub fn failed_tasks(folder: &ClusterDir) -> Vec<Problem> {
     let problems = clusters::problems(folder);
     let backup = problems.backup.map(|failure| {
-        let (id, option) = (clusters::id(folder).unwrap_or_default(), folder.region().dir_option());
-        format!("{failure}. Fix that, then run `strongroom backup create {id}{option}`")
+        let id = clusters::id(folder).unwrap_or_default();
+        format!("{failure}. Fix that, then run {}", cure!(folder.region(), "backup create {}", id))
     });
     let messages = backup.into_iter().chain(problems.deletions);
     messages.map(|message| Problem::new(ProblemKind::ControlTaskFailed, message)).collect()
@@ -275,7 +277,7 @@ pub fn how_to_start(folder: &ClusterDir) -> String {
         }
         DeploymentMode::Servers => "its server restarts it, and logs why it stopped".to_owned(),
         _ if region.find().is_ok_and(|own| own.is_some()) => {
-            format!("`strongroom up{}` starts it", region.dir_option())
+            format!("{} starts it", cure!(region, "up"))
         }
         _ => "`strongroom control`, or its service, starts it".to_owned(),
     }

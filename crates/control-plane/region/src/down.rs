@@ -5,6 +5,7 @@ use strongroom_description::GatewayKind;
 use strongroom_provisioner::directory::{Region, RestartMarker, clusters, copies};
 use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Progress, Result, driver};
+use strongroom_wire::cure;
 
 use crate::{control, gateway};
 
@@ -62,8 +63,8 @@ pub fn run(region: &Region, progress: &Progress) -> Result {
     let above = region.region();
     if control::is_running(&above) {
         progress.step(format_args!(
-            "! the control plane will restart them; `strongroom down{}` stops it too",
-            above.dir_option()
+            "! the control plane will restart them; {} stops it too",
+            cure!(above, "down")
         ));
     }
     failed.map_or(Ok(()), Err)

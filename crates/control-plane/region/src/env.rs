@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use strongroom_control::is_account;
 use strongroom_provisioner::directory::{ClusterDir, StoredSecret, clusters};
-use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::{Error, Result, bail};
+use strongroom_wire::cure::DeploymentMode;
 
 use crate::api::RegionApi;
 use crate::libraries::EmbeddedLibraries;

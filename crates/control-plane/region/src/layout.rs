@@ -2,12 +2,13 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use strongroom_description::{ClusterDescription, HsmDescription, PendingRemoval};
+use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_hsm::new_hsm_id;
 use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::directory::addresses::{HsmLocation, hsm_location};
 use strongroom_provisioner::driver::Supervisor;
-use strongroom_provisioner::{Error, Progress, Result, bail};
+use strongroom_provisioner::{Progress, Result, bail};
+use strongroom_wire::cure;
 
 use crate::control::zone_name;
 
@@ -36,42 +37,15 @@ pub(crate) fn resize(
     if layout.witness && count != 2 {
         bail!("--witness needs exactly two HSMs, not {count}: use --hsms 2 --witness");
     }
-    let staying = |hsm: &&mut HsmDescription| !hsm.witness && stays(hsm);
-    let present = description.hsms.iter_mut().filter(staying).count();
-    for hsm in description.hsms.iter_mut().filter(staying).skip(count) {
-        hsm.leaving.get_or_insert_default().successor = None;
-    }
     let (first, port_offset) = match description.hsms.first() {
         Some(first) => (first.address, first.port_offset),
         None => (layout.address.unwrap_or(ADDRESS), layout.port_offset.unwrap_or_default()),
     };
-    let has_witness = description.hsms.iter().any(|hsm| hsm.witness && stays(hsm));
-    let mut add = |witness: bool| {
+    strongroom_planner::resize(description, (count, layout.witness), |description, witness| {
         let location = free_location(description, first, witness)?;
         let zone = zone_name(description, location.zone);
-        let hsm = HsmDescription::new(new_hsm_id()?, location.address, port_offset, &zone);
-        description.hsms.push(HsmDescription {
-            joins: !description.hsms.is_empty(),
-            witness,
-            ..hsm
-        });
-        Ok::<(), Error>(())
-    };
-    (present..count).try_for_each(|_| add(false))?;
-    if layout.witness && !has_witness {
-        add(true)?;
-    }
-    if count != 2 {
-        let witness = description.hsms.iter_mut().filter(|hsm| hsm.witness && stays(hsm));
-        // A witness never had secrets, so it needs no receipt.
-        witness.for_each(|hsm| hsm.leaving = Some(PendingRemoval::forced(None)));
-    }
-    Ok(())
-}
-
-/// Whether an HSM, or its successor, keeps its place.
-fn stays(hsm: &HsmDescription) -> bool {
-    hsm.leaving.as_ref().is_none_or(|leaving| leaving.successor.is_some())
+        Ok(HsmDescription::new(new_hsm_id()?, location.address, port_offset, &zone))
+    })
 }
 
 /// The first place that no HSM has. Leaving HSMs still hold theirs. Those that have left have made room. A witness
@@ -86,7 +60,7 @@ fn free_location(
         let location = hsm_location(first, number)?;
         let is_in_the_way = |hsm: &HsmDescription| {
             hsm.address == location.address
-                || witness && stays(hsm) && hsm.zone == zone_name(description, location.zone)
+                || witness && hsm.keeps_place() && hsm.zone == zone_name(description, location.zone)
         };
         if !description.hsms.iter().any(is_in_the_way) {
             return Ok(location);
@@ -126,9 +100,9 @@ pub(crate) fn readdress(
         }
         if (Supervisor::new(region, old)).process().is_some() {
             bail!(
-                "cannot move {} to {to} while it is running on {from}: run `strongroom down{}` first",
+                "cannot move {} to {to} while it is running on {from}: run {} first",
                 old.hsm_id,
-                region.dir_option()
+                cure!(region, "down")
             );
         }
         progress.step(format_args!("{} moved from {from} to {to}", old.hsm_id));
@@ -141,6 +115,8 @@ pub(crate) fn readdress(
 
 #[cfg(test)]
 mod tests {
+    use strongroom_description::PendingRemoval;
+
     use super::*;
 
     const WITH_WITNESS: HsmLayout =

@@ -4,10 +4,14 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use strongroom_audit_tools::export;
+use strongroom_hsm::new_hsm_id;
+use strongroom_planner::Command;
 use strongroom_provisioner::directory::{ClusterDir, clusters};
-use strongroom_provisioner::driver::{DeploymentMode, OperatorCommands};
-use strongroom_provisioner::operations::remove;
-use strongroom_provisioner::{Progress, Result, bail};
+use strongroom_provisioner::executor::RegionExecutor;
+use strongroom_provisioner::{Progress, Result, bail, users};
+use strongroom_wire::cure;
+use strongroom_wire::cure::{DeploymentMode, Procedure};
 
 use crate::control;
 
@@ -35,17 +39,33 @@ pub fn run(
     let cluster = clusters::of_hsm(cluster_dir, hsm_id)?;
     match removal {
         _ if cluster.deployment() == DeploymentMode::ControlPlane && force => bail!(
-            "the control plane runs {hsm_id}, and removes it by force only when it is lost. If you distrust it, run \
-             `strongroom zeroise {hsm_id}{}`: it is then replaced, and the cluster gets a new key",
-            cluster_dir.dir_option()
+            "the control plane runs {hsm_id}, and removes it by force only when it is lost. If you distrust it, run {}: \
+             it is then replaced, and the cluster gets a new key",
+            cure!(cluster_dir, "zeroise {}", hsm_id)
         ),
         _ if cluster.deployment() == DeploymentMode::ControlPlane => {
             through_api(&cluster, hsm_id, removal, progress)?
         }
-        RemovalKind::Leave => remove::leave(&cluster, hsm_id, force, progress)?,
-        RemovalKind::Replace => remove::replace(&cluster, hsm_id, force, progress)?,
+        RemovalKind::Leave => {
+            executor(&cluster, progress).run(Command::Leave { hsm: hsm_id.to_owned(), force })?
+        }
+        RemovalKind::Replace => {
+            let (old, successor) = (hsm_id.to_owned(), new_hsm_id()?);
+            executor(&cluster, progress).run(Command::ReplaceInRegion { old, successor, force })?
+        }
     }
     Ok(cluster)
+}
+
+/// An executor for the cluster of `up`.
+pub(crate) fn executor<'a>(region: &'a ClusterDir, progress: &'a Progress) -> RegionExecutor<'a> {
+    let mut executor = RegionExecutor::new(region, progress);
+    executor.archiver = Some(|region, hsm_id, progress| {
+        let client = users::as_admin(region)?;
+        export::run(&client, &[hsm_id.to_owned()], &region.dir().join("departed-audit"), progress)?;
+        Ok(client.logout()?)
+    });
+    executor
 }
 
 fn through_api(
@@ -59,7 +79,7 @@ fn through_api(
     if departed.is_none() && description.serving().iter().all(|other| other.hsm_id == hsm_id) {
         bail!(
             "{hsm_id} is the only HSM with the keys. {}",
-            OperatorCommands::of(cluster).add_second_hsm()
+            Procedure::AddSecondHsm.print(&cluster.cure_context())
         );
     }
     let cluster_id = clusters::id(cluster)?;

@@ -9,19 +9,21 @@ use std::path::PathBuf;
 
 use strongroom_description::{ClusterDescription, GatewayKind, SealSetting};
 use strongroom_hsm::{mode_name, new_hsm_id};
+use strongroom_planner::Command;
 use strongroom_provisioner::directory::{
     ClusterDir, Region, RestartMarker, copies, create_private_dir, markers, relocation,
 };
-use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::driver::supervisor;
-use strongroom_provisioner::reconcile::{Reconciler, users};
-use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
+use strongroom_provisioner::{Error, Progress, Result, bail, certificates, driver, users};
+use strongroom_wire::command;
+use strongroom_wire::cure;
+use strongroom_wire::cure::DeploymentMode;
 
 use crate::control::PublishedServices;
 use crate::identity::{RegionIdentity, SeedFile};
 use crate::layout::HsmLayout;
 use crate::libraries::EmbeddedLibraries;
-use crate::{control, first_use, foreground, gateway, identity, layout, libraries};
+use crate::{control, first_use, foreground, gateway, identity, layout, libraries, removal};
 
 /// How often `up` begins again because an HSM has ended meanwhile.
 const RESTARTS_MAX: usize = 3;
@@ -65,7 +67,7 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
     let seed = settings.kms_seed.clone().map(SeedFile::read).transpose()?;
     create_private_dir(region.dir())?;
     let change_lock = region.lock_for_changes(progress)?;
-    let mut description = describe(region, settings, progress)?;
+    describe(region, settings, progress)?;
     if settings.test_credentials {
         users::expect_test_password(region)?;
     }
@@ -74,21 +76,27 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
     }
     let in_progress = File::open(region.dir()).ok().filter(|folder| folder.lock_shared().is_ok());
     let was_set_up = region.is_set_up();
-    let mut reconciler = Reconciler::new(region, progress, settings.foreground);
+    let mut executor = removal::executor(region, progress);
+    executor.foreground = settings.foreground;
     // From here on a signal stops the HSMs cleanly, once `up` has finished.
     let signals = settings.foreground.then(foreground::SignalListener::listen).transpose()?;
     let mut restarts = 0;
     let done = loop {
-        reconciler.start(&description)?;
-        let done = reconciler.reconcile(&mut description).and_then(|()| {
+        let done = executor.run(Command::Reconcile);
+        if !executor.has_started_any {
+            return done;
+        }
+        let done = done.and_then(|()| {
             first_use::start(region, &libraries::module(region, settings.libraries)?, progress)
         });
-        if restarts == RESTARTS_MAX || !reconciler.has_exited_hsm(&description) {
-            break done.map_err(|error| reconciler.with_crashes(&description, error));
+        let has_exited = executor.started().iter().any(|it| driver::of(region, it).has_exited());
+        if restarts == RESTARTS_MAX || !has_exited {
+            break done.map_err(|error| executor.with_crashes(error));
         }
         restarts += 1;
         progress.step("an HSM exited during start-up; trying again");
     };
+    let description = executor.last_observation.description().clone();
     // If a service ended over one HSM, its manager would end the healthy ones too.
     let stays = settings.foreground && was_set_up;
     let mut failures = Vec::new();
@@ -134,7 +142,9 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
             progress.line(format_args!("{lines}"));
         }
     }
-    let outcome = match (reconciler.check(), done) {
+    let mut absences = executor.last_observation.absences();
+    absences.retain(|it| done.as_ref().err().is_none_or(|e| !e.to_string().contains(it)));
+    let outcome = match (Error::if_any(absences), done) {
         (Err(cause), Err(e)) => Err(Error::Multiple(vec![cause.to_string(), e.to_string()])),
         (started, done) => started.and(done),
     };
@@ -149,7 +159,7 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
         return Err(Error::Multiple(failures));
     }
     let Some(signals) = signals else { return Ok(()) };
-    let ended = foreground::supervise(region, reconciler.children, signals, progress);
+    let ended = foreground::supervise(region, executor.children, signals, progress);
     // Only `up` starts a whole region, under its service manager if it has one.
     RestartMarker::remove_all(region);
     control::stop(region)?;
@@ -189,12 +199,8 @@ fn check(region: &Region, settings: &UpSettings) -> Result {
     identity.check_syntax()
 }
 
-/// The region's description, made if it is missing.
-fn describe(
-    region: &Region,
-    settings: &UpSettings,
-    progress: &Progress,
-) -> Result<ClusterDescription> {
+/// Writes what is asked for into the region's description, which is made if it is missing.
+fn describe(region: &Region, settings: &UpSettings, progress: &Progress) -> Result {
     check_not_a_running_copy(region, settings.layout)?;
     if let Some(before) = relocation::update_paths(region)? {
         progress.step(format_args!(
@@ -228,8 +234,8 @@ fn describe(
         supervisor::check_seal_change(region, &description, seal)?;
         if description.seal != *seal && !region.hsm_processes().is_empty() {
             progress.step(format_args!(
-                "! the running HSMs keep their seal until `strongroom upgrade{}` restarts them",
-                region.dir_option()
+                "! the running HSMs keep their seal until {} restarts them",
+                cure!(region, "upgrade")
             ));
         }
         description.seal = seal.clone();
@@ -259,7 +265,7 @@ fn describe(
     if description != before {
         region.save_description(&description)?;
     }
-    Ok(description)
+    Ok(())
 }
 
 /// Refuses settings that contradict an existing region, before any other setting is saved.
@@ -297,7 +303,10 @@ fn new_cluster_id() -> Result<String> {
 
 fn next_steps(region: &Region, seal: &SealSetting, progress: &Progress) {
     let program = std::env::args().next().unwrap_or_else(|| "strongroom".to_owned());
-    let option = region.dir_option();
+    let context = region.cure_context();
+    let [env, console, status, down] =
+        [command!("env"), command!("console"), command!("status"), command!("down")]
+            .map(|it| it.command_line_of(&program, &context));
     let (dir, ms) = (region.dir().display(), progress.total_ms());
     let reads = match seal {
         SealSetting::File => format!("its seal is a file: anyone who can read {dir} has the keys"),
@@ -309,10 +318,10 @@ fn next_steps(region: &Region, seal: &SealSetting, progress: &Progress) {
         "Ready after {ms} ms.\n\
          This is software, not FIPS-validated, and {reads}.\n\n\
          Next:\n  \
-         eval \"$({program} env{option})\"\n  \
+         eval \"$({env})\"\n  \
          pkcs11-tool --module $STRONGROOM_PKCS11 --login --pin $CLOUDHSM_PIN --list-objects\n  \
-         {program} console{option}\n  \
-         {program} status{option}\n  \
-         {program} down{option}"
+         {console}\n  \
+         {status}\n  \
+         {down}"
     ));
 }

@@ -1,11 +1,10 @@
 //! `strongroom upgrade`: restarts a region's services and HSMs with the installed program.
 
 use strongroom_description::{ClusterDescription, GatewayKind};
+use strongroom_planner::Command;
 use strongroom_provisioner::directory::{ClusterDir, Region, RestartMarker};
 use strongroom_provisioner::driver::supervisor;
-use strongroom_provisioner::operations::upgrade::{
-    pending_restarts, raise_level, resume_restarts, rolling_restart,
-};
+use strongroom_provisioner::executor::RegionExecutor;
 use strongroom_provisioner::{Error, Progress, Result, driver};
 
 use crate::control;
@@ -28,20 +27,20 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
     if let Some((_, description)) = &own {
         supervisor::check_seal(&description.seal)?;
         // A gateway logs in when it starts.
-        resume_restarts(region, description, progress)?;
+        RegionExecutor::new(region, progress).run(Command::ResumeRestarts)?;
         failures = restart_services(region, description, progress);
     }
     for (cluster, description) in &clusters {
         progress.line(&description.cluster_id);
         let hsms = description.staying();
         let statuses = driver::statuses(cluster, &hsms);
-        if statuses.iter().all(Result::is_err) && pending_restarts(cluster, description).is_empty()
+        if statuses.iter().all(Result::is_err)
+            && !hsms.iter().any(|it| RestartMarker::of(cluster, &it.hsm_id).exists())
         {
             progress.step("none of its HSMs is running: the next start will use this program");
             continue;
         }
-        rolling_restart(cluster, description, &hsms, progress)?;
-        raise_level(cluster, &hsms, raise, progress)?;
+        RegionExecutor::new(cluster, progress).run(Command::Upgrade { restart: true, raise })?;
     }
     Error::if_any(failures.iter().map(Error::to_string).collect())
 }
@@ -90,7 +89,7 @@ fn restart_service(
 /// # Errors
 /// If there is no cluster, or an HSM does not respond.
 pub fn raise_without_restart(cluster_dir: &ClusterDir, progress: &Progress) -> Result {
-    raise_level(cluster_dir, &cluster_dir.description()?.staying(), true, progress)
+    RegionExecutor::new(cluster_dir, progress).run(Command::Upgrade { restart: false, raise: true })
 }
 
 /// Whether an upgrade is under way: HSMs that are gone come back.

@@ -21,6 +21,19 @@ impl Node {
         (BEGINNING, payload::encode_stored(&stored))
     }
 
+    /// [`Node::read_all`] for a backup, which must not have a state that most members contradict.
+    ///
+    /// # Errors
+    /// Also if they do.
+    pub fn read_for_backup(&self) -> Result<SnapshotSource, ReplicationError> {
+        if self.comparison().is_contradicted {
+            let reason =
+                "this HSM makes no backup, because its state differs from that of most members";
+            return Err(ReplicationError::Storage(reason.to_owned()));
+        }
+        self.read_all()
+    }
+
     /// Reads everything committed so far, as a snapshot's plaintext chunks. The HSM keeps working, and its log on disk
     /// grows meanwhile. Call it from outside the runtime.
     ///

@@ -101,6 +101,15 @@ pub trait Disk: Send {
 
 /// The readers' side: any thread, beside the writer, seeing committed data.
 pub trait DiskReader: Send + Sync {
+    /// A hash of the content of this disk's snapshot. It is equal for equal records and masked objects.
+    ///
+    /// # Errors
+    /// If a chunk fails.
+    fn content_hash(
+        &self,
+        chunks: &mut dyn Iterator<Item = Result<SecretBytes, Error>>,
+    ) -> Result<[u8; 32], Error>;
+
     /// Consecutive log rows of `range`, up to `bytes_max` bytes but at least one.
     ///
     /// # Errors
@@ -339,6 +348,13 @@ struct StoreReaders {
 }
 
 impl DiskReader for StoreReaders {
+    fn content_hash(
+        &self,
+        chunks: &mut dyn Iterator<Item = Result<SecretBytes, Error>>,
+    ) -> Result<[u8; 32], Error> {
+        strongroom_store::content_hash(chunks)
+    }
+
     fn log(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<LogRow>, Error> {
         self.log.read(&range, bytes_max)
     }

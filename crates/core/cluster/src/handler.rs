@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use openraft::raft::AppendEntriesRequest;
 use strongroom_wire::peer::{
-    AppendEntries, FencedResponse, ForwardProposals, ForwardReply, PeerOperation, PeerRefusal,
-    PeerReply, PeerRequest, PeerResult, PreVote, PreVoteReply, ReadIndexReply, RequestVote,
-    SnapshotAck, SnapshotBegin, SnapshotChunk, SnapshotEnd, SnapshotInstalled, StartupProbe,
-    StartupProbeReply, TimeoutNow, TimeoutNowResponse, VoteReply,
+    AppendEntries, FencedResponse, ForwardProposals, ForwardReply, LogPositionReply, PeerOperation,
+    PeerRefusal, PeerReply, PeerRequest, PeerResult, PreVote, PreVoteReply, ReadIndexReply,
+    RequestVote, SnapshotAck, SnapshotBegin, SnapshotChunk, SnapshotEnd, SnapshotInstalled,
+    StartupProbe, StartupProbeReply, TimeoutNow, TimeoutNowResponse, VoteReply,
 };
 use tokio::sync::Mutex;
 
@@ -151,11 +151,13 @@ impl PeerHandler {
             PeerOperation::SnapshotChunk(chunk) => self.snapshot_chunk(from, &chunk).await,
             PeerOperation::SnapshotEnd(end) => self.snapshot_end(from, &end).await,
             PeerOperation::Stand(stand) => self.stand(&stand).await,
+            PeerOperation::Survey(request) => {
+                let digest =
+                    self.shared.keys.as_ref().map(|_| self.shared.comparer.answer(&request));
+                Ok(PeerResult::Survey(LogPositionReply { digest, ..LogPositionReply::default() }))
+            }
             // The `hsm` crate answers those before they come here.
-            PeerOperation::Welcome(_)
-            | PeerOperation::Leave(_)
-            | PeerOperation::Survey(_)
-            | PeerOperation::Rejoin(_) => {
+            PeerOperation::Welcome(_) | PeerOperation::Leave(_) | PeerOperation::Rejoin(_) => {
                 Ok(refused("internal error: this request is not for the Raft node"))
             }
         }

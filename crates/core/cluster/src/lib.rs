@@ -7,6 +7,7 @@
 //! - [`Node`]: one HSM's part, behind [`strongroom_vault::Replicator`]. A cluster of one HSM is a Raft of
 //!   one voter.
 //! - [`disk`]: the disk interface. [`Transport`]: the network to each [`Peer`]. [`NodeObserver`]: callbacks for events.
+//! - [`removal`]: how a member leaves.
 //! - [`SecretRotator`]: new secrets for the cluster when a member has gone.
 //! - [`sealing`]: the vault's entries as stored in a log, a snapshot or a witness: ciphertext. Specified in
 //!   `docs/spec/log.md`.
@@ -15,7 +16,7 @@
 //! `handler` and `convert` its network; `elections` its clock; `startup_check` checks a disk before it votes; `proposals`
 //! and `proposer` bring entries to the leader; `reads` makes reads current; `voter_selection` says who votes,
 //! and `departure` who may leave; `distance` measures round trips and `delays` slow machines; `keepalive` covers a write;
-//! `runtime` leaves the time-outs to us.
+//! `comparison` checks that the members have one state; `runtime` leaves the time-outs to us.
 
 #![forbid(unsafe_code)]
 
@@ -24,6 +25,7 @@ mod applied;
 mod audit_records;
 mod backup;
 mod catch_up;
+mod comparison;
 mod contacts;
 mod convert;
 mod delays;
@@ -53,6 +55,7 @@ mod proposer;
 mod raft;
 mod random;
 mod reads;
+pub mod removal;
 mod request_records;
 mod runtime;
 pub mod sealing;
@@ -66,6 +69,7 @@ mod transport;
 mod trust_records;
 mod voter_selection;
 
+pub use comparison::ReplicaComparison;
 pub use departure::DEPARTURE_TIMEOUT;
 pub use disk_room::ClusterRoom;
 pub use error::Error;

@@ -137,6 +137,8 @@ pub struct NodeOptions {
     /// Whether a cluster's only member takes no part before [`crate::Node::wait_for_introductions`] is called. Set it
     /// where `remembered` may have been put back with the disk.
     pub awaits_introductions: bool,
+    /// Whether the other members contradicted its state when it last ran.
+    pub was_contradicted: bool,
 }
 
 impl Default for NodeOptions {
@@ -156,6 +158,7 @@ impl Default for NodeOptions {
             address: String::new(),
             welcomed_by: Vec::new(),
             awaits_introductions: false,
+            was_contradicted: false,
         }
     }
 }

@@ -70,6 +70,7 @@ pub(crate) struct NodeShared {
     pub(crate) proposals: Arc<ProposalQueue>,
     pub(crate) contacts: PeerContacts,
     pub(crate) catch_up: CatchUpTracker,
+    pub(crate) comparer: crate::comparison::ReplicaComparer,
     pub(crate) distances: PeerDistances,
     pub(crate) delays: Arc<DelayTracker>,
     pub(crate) disk_rooms: crate::disk_room::DiskRoomTracker,

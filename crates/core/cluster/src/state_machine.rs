@@ -19,7 +19,7 @@ use crate::raft::{
 use crate::shared::{NodeShared, check_level};
 use crate::snapshot::{self, SnapshotData};
 use crate::storage::DiskJob;
-use crate::{Error, audit_records, sealing};
+use crate::{Error, audit_records, comparison, sealing};
 
 type Snapshot = openraft::Snapshot<TypeConfig>;
 
@@ -38,10 +38,12 @@ struct PendingWrites {
     answers: Vec<(u64, CommittedEntry)>,
     bytes: usize,
     topology: bool,
+    is_compared: bool,
 }
 
 impl StateMachine {
-    async fn apply_all(&mut self, entries: impl Iterator<Item = Entry>) -> Result<usize, Error> {
+    /// Applies entries up to the next empty batch, at which the members compare their states.
+    async fn apply_some(&mut self, entries: impl Iterator<Item = Entry>) -> Result<usize, Error> {
         let mut left = PendingWrites::default();
         let mut count = 0;
         let mut members = None;
@@ -64,6 +66,9 @@ impl StateMachine {
                     members = Some(payload::encode_stored(&self.members));
                 }
             }
+            if left.is_compared {
+                break;
+            }
         }
         let Some(last) = last else { return Ok(0) };
         self.applied = Some(last);
@@ -71,6 +76,9 @@ impl StateMachine {
         let index = left.applied.last().map(|applied| applied.index);
         let (to, bytes) = (payload::position(&last), left.bytes);
         shared.storage.add(DiskJob::Applied { entries: left.applied, to, members, bytes });
+        if left.is_compared {
+            comparison::take_snapshot(shared, last.index);
+        }
         if let Some(index) = index {
             shared.state.publish(index);
         }
@@ -92,7 +100,8 @@ impl StateMachine {
             return Ok(());
         };
         let batch = payload::open_batch(payload)?;
-        self.shared.batches.fetch_add(1, Ordering::Relaxed);
+        left.is_compared = batch.entries.is_empty();
+        self.shared.batches.fetch_add((!left.is_compared).into(), Ordering::Relaxed);
         self.shared.entries.fetch_add(batch.entries.len() as u64, Ordering::Relaxed);
         for BatchEntry { node, boot, counter, sealed } in batch.entries {
             let entry = sealing::open_entry(&keys.secrets.cluster()?.log, &sealed)?;
@@ -189,6 +198,7 @@ impl StateMachine {
         self.members = meta.last_membership.clone();
         if let Some(state) = state {
             self.shared.overlay.reset();
+            self.shared.comparer.forget();
             check_level(&state, self.shared.level)?;
             let index = state.applied();
             self.when_there_is_room(|| self.catch_up_secrets(&state)).await?;
@@ -262,9 +272,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let applied = self.apply_all(entries.into_iter()).await;
-        let count = applied.map_err(|error| self.failed(error))?;
-        Ok(vec![(); count])
+        let (mut entries, mut count) = (entries.into_iter(), 0);
+        loop {
+            match self.apply_some(&mut entries).await.map_err(|error| self.failed(error))? {
+                0 => return Ok(vec![(); count]),
+                more => count += more,
+            }
+        }
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {

@@ -215,7 +215,7 @@ fn joint_target(metrics: &Metrics) -> BTreeSet<u64> {
     metrics.membership_config.membership().get_joint_config().last().cloned().unwrap_or_default()
 }
 
-/// A witness hands over, and so does a leader whose clock is wrong, or that is leaving or was removed.
+/// A witness hands over, and so does a leader whose clock or state is wrong, or that is leaving or was removed.
 fn gives_up(shared: &NodeShared, metrics: &Metrics) -> bool {
     let witness = is_witness(metrics, shared.node);
     let removed = {
@@ -223,7 +223,8 @@ fn gives_up(shared: &NodeShared, metrics: &Metrics) -> bool {
         state.members().next().is_some() && !state.is_staying(NodeId(shared.node))
     };
     let others = voters(metrics).len() > 1;
-    others && (witness || removed || !shared.clock_is_right(metrics))
+    let is_wrong = !shared.clock_is_right(metrics) || shared.comparer.result().is_contradicted;
+    others && (witness || removed || is_wrong)
 }
 
 /// The next difference between the vault's members and Raft's. A cluster that has no members in its
@@ -426,20 +427,31 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     if metrics.state != ServerState::Leader {
         return Ok(());
     }
-    let successor = successor(shared, &metrics)
-        .ok_or_else(|| Error::not_now("no other HSM is ready to become the leader"))?;
+    let unready = || Error::not_now("no other HSM is ready to become the leader");
+    let first_choice = successor(shared, &metrics, None).ok_or_else(unready)?;
+    // An append may be under way to a distant or slow successor, and another has to follow it.
+    let allowance = shared.request_allowance(first_choice, 0);
+    tokio::time::sleep(shared.timing.answer + shared.timing.heartbeat).await;
+    let deadline = Instant::now() + allowance;
+    let (metrics, last, successor) = loop {
+        let metrics = raft.metrics().borrow().clone();
+        if metrics.state != ServerState::Leader {
+            // The voters did not wait that long.
+            return Ok(());
+        }
+        let last =
+            metrics.replication.as_ref().and_then(|all| all.get(&shared.node)).copied().flatten();
+        let is_due = Instant::now() >= deadline;
+        // One that stands still must not hold up another that is as near.
+        let ready = successor(shared, &metrics, metrics.last_log_index)
+            .filter(|it| is_due || shared.distances.of(*it) <= shared.distances.of(first_choice));
+        if let Some(successor) = ready.or(is_due.then_some(first_choice)) {
+            break (metrics, last, successor);
+        }
+        tokio::time::sleep(TRANSFER_LOOK).await;
+    };
     let peer = metrics.membership_config.membership().get_node(&successor).cloned();
     let peer = peer.ok_or_else(|| Error::not_now("the chosen new leader is no longer a member"))?;
-    // An append may be under way to a distant or slow successor, and another has to follow it.
-    let allowance = shared.request_allowance(successor, 0);
-    tokio::time::sleep(shared.timing.answer + shared.timing.heartbeat + allowance).await;
-    let metrics = raft.metrics().borrow().clone();
-    if metrics.state != ServerState::Leader {
-        // The voters did not wait that long.
-        return Ok(());
-    }
-    let last =
-        metrics.replication.as_ref().and_then(|all| all.get(&shared.node)).copied().flatten();
     let stand = TimeoutNow {
         vote: Some(to_wire_vote(&metrics.vote)),
         last: last.as_ref().map(to_wire_log_id),
@@ -462,8 +474,8 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     Ok(())
 }
 
-/// The nearest voter, and of those the one that has most of the log; no witness.
-fn successor(shared: &NodeShared, metrics: &Metrics) -> Option<u64> {
+/// The nearest voter that has the log up to `index`, and of those the one that has most of it; no witness.
+fn successor(shared: &NodeShared, metrics: &Metrics, index: Option<u64>) -> Option<u64> {
     let replication = metrics.replication.as_ref()?;
     let candidates = candidates(shared, metrics);
     let state = shared.state.read();
@@ -472,6 +484,7 @@ fn successor(shared: &NodeShared, metrics: &Metrics) -> Option<u64> {
     candidates
         .into_iter()
         .filter(|member| member.voter && !member.this && !member.witness && member.fit)
+        .filter(|member| matched(metrics, member.node) >= index)
         .max_by_key(|member| {
             let nearness = Reverse(shared.distances.of(member.node));
             (has_room(member.node), nearness, replication.get(&member.node).copied().flatten())

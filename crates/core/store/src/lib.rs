@@ -63,7 +63,8 @@ pub use salvage::SalvagedStore;
 pub use sealing::BootInfo;
 pub use secrets::{RootSecrets, random_id};
 pub use snapshot::{
-    CHUNK_BYTES_MAX, InitialContent, SnapshotHeader, SnapshotReader, read_bodies, read_state,
+    CHUNK_BYTES_MAX, InitialContent, SnapshotHeader, SnapshotReader, content_hash, read_bodies,
+    read_state,
 };
 pub use snapshot_inbox::{
     FileChunks, IncomingSnapshot, ReceivedSnapshot, SEALED_CHUNK_BYTES_MAX, SnapshotInbox,

@@ -72,10 +72,14 @@ pub enum AttackGuard {
     SettingsRescue,
     /// An admin's own key ends a lock-out.
     OwnKeyUnlock,
+    /// A leaver destroys its secrets only when the log has released it. The simulation tests this guard and the next.
+    ReleaseBeforeDestruction,
+    /// A distrusted member's receipt does not keep the cluster's key.
+    DistrustedReceipt,
 }
 
 thread_local! {
-    static TAKEN_AWAY: Cell<u32> = const { Cell::new(0) };
+    static TAKEN_AWAY: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Whether a guard is active. It always is, except in its own test.
@@ -86,7 +90,7 @@ pub fn is_enforced(guard: AttackGuard) -> bool {
 
 /// Runs `attack` on this thread without a guard. For tests.
 pub fn without<T>(guard: AttackGuard, attack: impl FnOnce() -> T) -> T {
-    struct RestoreOnDrop(u32);
+    struct RestoreOnDrop(u64);
     impl Drop for RestoreOnDrop {
         fn drop(&mut self) {
             TAKEN_AWAY.set(self.0);
@@ -98,7 +102,7 @@ pub fn without<T>(guard: AttackGuard, attack: impl FnOnce() -> T) -> T {
     attack()
 }
 
-const fn bit(guard: AttackGuard) -> u32 {
+const fn bit(guard: AttackGuard) -> u64 {
     1 << guard as u32
 }
 

@@ -97,6 +97,8 @@ pub const LINKS_KEY_PARTS: u32 = 5;
 pub const HAS_DUAL_CONTROL: u32 = 5;
 /// An admin can cap a user, a full record can change its state, and a record's children can be rescued in parts.
 pub const SHARES_LIMITS: u32 = 5;
+/// A login from a cut-off HSM is adopted only once, and leaves the user's failed logins as they are.
+pub const ADOPTS_LOGINS_ONCE: u32 = 5;
 
 impl State {
     /// The log's level. It never falls.

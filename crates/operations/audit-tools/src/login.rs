@@ -3,8 +3,8 @@
 use strongroom_client::config::{ConnectTarget, Environment, has_local_hsm};
 use strongroom_client::pkcs11::CKR_DEVICE_ERROR;
 use strongroom_client::{Client, Config};
+use strongroom_provisioner::client_config;
 use strongroom_provisioner::directory::{ClusterDir, copies, log_in_admin};
-use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Error, usage};
 use strongroom_wire::message::Role;
 use zeroize::Zeroizing;

@@ -281,6 +281,11 @@ impl HsmDescription {
         self.leaving.as_ref().is_some_and(|leaving| !leaving.force)
     }
 
+    /// Whether it stays, or has a successor at its address.
+    pub fn keeps_place(&self) -> bool {
+        self.leaving.as_ref().is_none_or(|leaving| leaving.successor.is_some())
+    }
+
     /// As commands take it: its server's name, or else its id.
     pub fn name(&self) -> String {
         self.location().map_or_else(|| self.hsm_id.clone(), |server| server.name.clone())

@@ -10,6 +10,7 @@ use strongroom_planner::gateways::{known_generation, password_generation};
 use strongroom_provisioner::driver;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_vault::level::OWNER_RESETS_GATEWAY_USERS;
+use strongroom_wire::cure;
 use strongroom_wire::ownership::AccessList;
 
 use crate::gateways::GatewayLogin;
@@ -20,14 +21,15 @@ pub(crate) fn list(
     session: &OwnerSession,
     state: &Observation,
     environment: CommandEnvironment<'_>,
-) -> Result {
-    let CommandEnvironment { prompts, progress, records, .. } = environment;
-    let option = session.dir.dir_option();
+) {
+    let CommandEnvironment { progress, records, .. } = environment;
     progress.line("These ways in outlive the rotation. Check that you know each:");
     let members = state.leader().map_or(&[][..], |it| &it.status.members);
     let servers = members.iter().map(|it| format!("{} ({})", it.name, it.hsm_id)).collect();
-    let cure =
-        format!("an earlier copy of a disk works until `strongroom replace NAME --force{option}`");
+    let cure = format!(
+        "an earlier copy of a disk works until {}",
+        cure!(session.dir, "replace NAME --force")
+    );
     print_section(progress, ("servers", &cure), Ok(servers));
 
     for server in state.unfinished().iter().flat_map(|it| it.not_joined(members)) {
@@ -61,26 +63,29 @@ pub(crate) fn list(
             0 if !has_user => None,
             // A wrong password would count towards the user's lock-out.
             known if known != 0 && known != generation => Some(Err(usage!(
-                "the gateways' password is due to change: run `strongroom renew{option}` first"
+                "the gateways' password is due to change: run {} first",
+                cure!(session.dir, "renew")
             ))),
             _ => Some(GatewayLogin::new(session, kind, generation)),
         }
     };
     if let Some(login) = login(GatewayKind::Kms) {
         let keys = login.and_then(|it| records.access_keys(it));
-        let cure = format!("`strongroom kms access-key delete ID{option}`");
+        let cure = cure!(session.dir, "kms access-key delete ID");
         print_section(progress, ("access keys", &cure), keys.as_ref().cloned());
-        progress.line(format_args!("  role sessions: not listed; `strongroom kms role revoke-sessions{option}` ends them all"));
+        progress.line(format_args!(
+            "  role sessions: not listed; {} ends them all",
+            cure!(session.dir, "kms role revoke-sessions")
+        ));
     }
     if let Some(login) = login(GatewayKind::Kmip) {
         let clients = login.and_then(|it| records.kmip_clients(it));
-        let cure = format!("`strongroom kmip client remove NAME{option}`");
+        let cure = cure!(session.dir, "kmip client remove NAME");
         print_section(progress, ("KMIP clients", &cure), clients.as_ref().cloned());
     }
     progress.line(
         "  crypto users and auditors keep their passwords: `cloudhsm-cli user list` shows them",
     );
-    if session.dir.is_dry_run() { Ok(()) } else { prompts.confirm_on_terminal("Rotate the kit?") }
 }
 
 /// Asks the leader, or while that runs an older version, any member that can answer.

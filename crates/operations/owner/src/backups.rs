@@ -14,6 +14,7 @@ use strongroom_provisioner::backup_files::BackupName;
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::{ServerClient, ServerConnection};
 use strongroom_provisioner::{Error, Result, bail, usage};
+use strongroom_wire::cure;
 
 /// One backup, and the servers that have it at their destination.
 pub struct ListedBackup {
@@ -162,15 +163,22 @@ pub fn fetch(
     let mut listed = list(owner_dir, warn)?.into_iter().rev();
     let found = listed
         .find(|it| name.is_none_or(|name| it.backup.name == name || it.backup.location == name));
-    let (description, option) = (owner_dir.description()?, owner_dir.dir_option());
+    let description = owner_dir.description()?;
     let mut servers = ServerClient::all(owner_dir, &description);
     let (backup, connection) = match (found, name) {
         (Some(listed), _) => return fetch_listed(owner_dir, &listed, to).map(|()| listed.backup),
         // A diverged cluster's backups are not listed.
-        (None, Some(name)) => servers.find_map(|server| request(&server, name).ok()).ok_or_else(|| {
-            usage!("{name} is neither a file nor a backup of the servers: see `strongroom backup list{option}`")
-        })?,
-        (None, None) => bail!("the servers have no backup yet: run `strongroom backup create{option}`"),
+        (None, Some(name)) => {
+            servers.find_map(|server| request(&server, name).ok()).ok_or_else(|| {
+                usage!(
+                    "{name} is neither a file nor a backup of the servers: see {}",
+                    cure!(owner_dir, "backup list")
+                )
+            })?
+        }
+        (None, None) => {
+            bail!("the servers have no backup yet: run {}", cure!(owner_dir, "backup create"))
+        }
     };
     download(&backup, connection, to).map(|()| backup)
 }

@@ -8,8 +8,9 @@ use strongroom_files::pem::strict_certificates;
 use strongroom_kit::verification::verify_cluster_certificate;
 use strongroom_pki::{Certificate, ClusterClaims};
 use strongroom_provisioner::certificates::parse_certificate;
+use strongroom_provisioner::client_config;
 use strongroom_provisioner::directory::{ClusterDir, read_file};
-use strongroom_provisioner::reconcile::{client_config, members};
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::{Progress, Result};
 use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::admin::StatusReply;
@@ -23,7 +24,7 @@ pub(crate) fn write(
     progress: &Progress,
 ) -> Result<bool> {
     let path = cluster_dir.client_config();
-    let (_, status) = members::connect_to_leader(cluster_dir, &description.hsms)?;
+    let (_, status) = connect_to_leader(cluster_dir, &description.hsms)?;
     let certificate = certificate_of(cluster_dir, description, &status)?;
     let found = match ConfigDocument::open(&path) {
         Ok(found) => found,
@@ -139,7 +140,7 @@ pub(crate) fn pin_cluster_key(
     cluster_dir: &ClusterDir,
     description: &ClusterDescription,
 ) -> Result {
-    let (_, status) = members::connect_to_leader(cluster_dir, &description.hsms)?;
+    let (_, status) = connect_to_leader(cluster_dir, &description.hsms)?;
     let certificate = certificate_of(cluster_dir, description, &status)?;
     let mut document = ConfigDocument::open(cluster_dir.client_config())?;
     document.set_cluster_keys(&[certificate.public_key_sha256()]);

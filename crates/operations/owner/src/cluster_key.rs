@@ -16,10 +16,12 @@ use strongroom_pki::{Certificate, ClusterClaims, calendar};
 use strongroom_planner::{is_member, mismatches};
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::certificates::key_of;
+use strongroom_provisioner::client_config;
 use strongroom_provisioner::directory::ClusterDir;
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::operations::renew::report_expiry;
-use strongroom_provisioner::reconcile::{client_config, members};
 use strongroom_provisioner::{Error, Progress, Result, bail, driver};
+use strongroom_wire::cure;
 
 use crate::client_file::{configured_sequence, edit_pins};
 
@@ -69,7 +71,7 @@ pub(crate) fn certify_newest_key(
     kit: &RecoveryKit,
     progress: &Progress,
 ) -> Result {
-    let (mut leader, status) = members::connect_to_leader(cluster_dir, &description.hsms)?;
+    let (mut leader, status) = connect_to_leader(cluster_dir, &description.hsms)?;
     // After a move from another owner, the present certificate is not this kit's.
     let present = verify(kit, &status.cluster_certificate).ok();
     let is_listed = |hsm: &&HsmDescription| {
@@ -114,7 +116,7 @@ pub(crate) fn raise_sequence(
     kit: &RecoveryKit,
     floor: u64,
 ) -> Result<u64> {
-    let (mut leader, status) = members::connect_to_leader(cluster_dir, &description.hsms)?;
+    let (mut leader, status) = connect_to_leader(cluster_dir, &description.hsms)?;
     let present = verify(kit, &status.cluster_certificate)?;
     let last = ClusterClaims::of(&present).sequence.max(configured_sequence(cluster_dir));
     let signed =
@@ -166,16 +168,17 @@ fn majority_request(
         if departed.len() * 2 >= members.len() && statuses.iter().any(is_member) {
             let cures: Vec<_> = departed
                 .iter()
-                .map(|hsm| mismatches::unlisted_server(hsm, &cluster_dir.dir_option()))
+                .map(|hsm| mismatches::unlisted_server(hsm).print(&cluster_dir.cure_context()))
                 .collect();
             bail!("the cluster's key was not signed: {}", cures.join("\n"));
         }
         if Instant::now() > deadline {
             bail!(
-                "the cluster's key was not signed, because no majority of its {} servers reports the same key: check \
-                 `strongroom status{option}`, then run `strongroom renew{option}`",
+                "the cluster's key was not signed, because no majority of its {} servers reports the same key: check {}, \
+                 then run {}",
                 members.len(),
-                option = cluster_dir.dir_option()
+                cure!(cluster_dir, "status"),
+                cure!(cluster_dir, "renew")
             );
         }
         thread::sleep(POLL_INTERVAL);

@@ -7,8 +7,9 @@ use strongroom_planner::Command;
 use strongroom_provisioner::admin::ownership_of;
 use strongroom_provisioner::certificates::parse_certificate;
 use strongroom_provisioner::directory::{OwnerDir, create_private_dir};
-use strongroom_provisioner::reconcile::members::connect_to_leader;
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::{Error, Progress, Result, bail};
+use strongroom_wire::cure;
 use strongroom_wire::ownership::Ownership;
 
 use crate::{CommandEnvironment, OwnerSession, directory};
@@ -96,8 +97,8 @@ pub fn revoke(session: &OwnerSession, name: &str, environment: CommandEnvironmen
     crate::run(&session.dir, Some(session), Command::UpdateGateways, environment)?;
     if !is_known {
         bail!(
-            "the cluster has no credential named {name:?}, or no longer: see `strongroom credential list{}`",
-            session.dir.dir_option()
+            "the cluster has no credential named {name:?}, or no longer: see {}",
+            cure!(session.dir, "credential list")
         );
     }
     let servers: Vec<_> = unconfirmed.iter().map(ToString::to_string).collect();

@@ -16,6 +16,8 @@ use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
+use strongroom_wire::cure;
+
 use crate::observer::{self, Observer};
 use crate::{OwnerPrompts, OwnerSecret, OwnerSession, client_file, cluster_key, kit_files};
 
@@ -142,7 +144,10 @@ pub(crate) fn renew_certificates(session: &OwnerSession, progress: &Progress) ->
             let expires = parse_certificate(&file)?.expires();
             report_certificate(progress, &file.to_string_lossy(), true, expires);
         }
-        progress.step("operator.crt and viewer.crt renewed; older copies stay valid until they expire, or `strongroom credential revoke shared`");
+        progress.step(format_args!(
+            "operator.crt and viewer.crt renewed; older copies stay valid until they expire, or {}",
+            cure!(session.dir, "credential revoke shared")
+        ));
     }
     session.record_command("renew")
 }

@@ -5,10 +5,12 @@ use strongroom_description::GatewayKind;
 use strongroom_kit::RecoveryKit;
 use strongroom_planner::gateways::password_generation;
 use strongroom_protocols::server::{ServerReply, ServerRequest};
+use strongroom_provisioner::client_config;
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::ServerClient;
-use strongroom_provisioner::reconcile::{client_config, members};
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::{Result, usage};
+use strongroom_wire::cure;
 use zeroize::Zeroizing;
 
 use crate::OwnerSession;
@@ -94,14 +96,14 @@ pub fn current_pin(session: &OwnerSession, kind: GatewayKind) -> Result<Zeroizin
         let option = kind.command();
         usage!("this cluster has no {} gateways: repeat its `strongroom init` or `restore` with --{option}", option.to_uppercase())
     })?;
-    let (_, status) = members::connect_to_leader(owner_dir, &description.hsms)?;
+    let (_, status) = connect_to_leader(owner_dir, &description.hsms)?;
     let generation = password_generation(&status);
     // Another copy of the directory may have changed the password.
     let mut servers = ServerClient::all(owner_dir, &description);
     if generation != gateways.generation && !servers.any(|it| has_password(&it, kind, generation)) {
         return Err(usage!(
-            "the gateways' password is due to change: run `strongroom renew{}` first",
-            owner_dir.dir_option()
+            "the gateways' password is due to change: run {} first",
+            cure!(owner_dir, "renew")
         ));
     }
     Ok(pin(&session.kit, kind, generation))
@@ -120,11 +122,11 @@ pub fn fetch_pin(
     command: &str,
 ) -> Result<Zeroizing<String>> {
     let description = owner_dir.description()?;
-    let generation =
-        password_generation(&members::connect_to_leader(owner_dir, &description.hsms)?.1);
+    let generation = password_generation(&connect_to_leader(owner_dir, &description.hsms)?.1);
     let mut failure = usage!(
-        "no server runs {} with the present password: see `strongroom status`",
-        kind.title()
+        "no server runs {} with the present password: see {}",
+        kind.title(),
+        cure!(owner_dir, "status")
     );
     for server in ServerClient::all(owner_dir, &description) {
         // An outdated password would count towards the lock-out.

@@ -15,16 +15,17 @@ use strongroom_description::{ClusterDescription, GatewayKind, ServerLocation};
 use strongroom_hsm::new_hsm_id;
 use strongroom_kit::{RecoveryKit, protect_memory};
 use strongroom_planner::{Command, SetupRequest, SetupStep, is_unfounded};
+use strongroom_provisioner::client_config;
 use strongroom_provisioner::directory::{Login, OwnerDir};
-use strongroom_provisioner::reconcile::client_config;
-use strongroom_provisioner::reconcile::members::connect_to_leader;
-use strongroom_provisioner::reconcile::users::{self, ADMIN, CRYPTO_USER};
+use strongroom_provisioner::driver::connect_to_leader;
+use strongroom_provisioner::executor::misplaced;
+use strongroom_provisioner::users::{self, ADMIN, CRYPTO_USER};
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
 use strongroom_wire::PORT_SUPERVISOR;
 use strongroom_wire::message::{Attribute, GenerateKeyPair, Mechanism, Role, Sign, Template};
 
-use crate::executor::{CommandExecutor, misplaced};
+use crate::executor::CommandExecutor;
 use crate::gateways::KmsAccountSettings;
 use crate::restore::RestoreContext;
 use crate::{
@@ -175,7 +176,7 @@ impl SetupContext<'_> {
             }
             SetupStep::CheckBackup => restore?.check_backup(session, description),
             SetupStep::Restore(target) => restore?.transfer(session, description, &target.hsm_id),
-            SetupStep::CheckRepeatedRestore => restore?.check_repeated(description),
+            SetupStep::CheckRepeatedRestore => restore?.check_repeated(session, description),
             SetupStep::DescribeCopy => restore?.describe_copy(session),
         }
     }

@@ -7,10 +7,11 @@ use strongroom_kit::RecoveryKit;
 use strongroom_kit::verification::verify_backup;
 use strongroom_provisioner::admin::BackupTransfer;
 use strongroom_provisioner::directory::OwnerDir;
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::operations::drill::{kit_file_key, kit_of_backup};
-use strongroom_provisioner::reconcile::members::connect_to_leader;
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_wire::backup::{FoundKeys, KeySearch, SearchPosition};
+use strongroom_wire::cure;
 
 use crate::OwnerSession;
 
@@ -68,7 +69,7 @@ pub fn search_part(
         verify_backup(&contents, (&kit.customer_ca().certificate, former_ca), kit.cluster_id())?;
     }
     contents.found.ok_or_else(|| {
-        usage!("this needs version 0.5.0 on all servers: run `strongroom upgrade` first")
+        usage!("this needs version 0.5.0 on all servers: run {} first", cure!(owner_dir, "upgrade"))
     })
 }
 

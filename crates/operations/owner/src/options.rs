@@ -6,9 +6,9 @@ use strongroom_client::config::ConnectTarget;
 use strongroom_description::{ClusterDescription, GatewayKind};
 use strongroom_hsm::mode_name;
 use strongroom_planner::mismatches::missing_gateway;
+use strongroom_provisioner::client_config;
 use strongroom_provisioner::directory::{OwnerDir, StoredSecret};
-use strongroom_provisioner::reconcile::client_config;
-use strongroom_provisioner::reconcile::users::{ADMIN, CRYPTO_USER};
+use strongroom_provisioner::users::{ADMIN, CRYPTO_USER};
 use strongroom_provisioner::{Error, Result, bail, usage};
 use strongroom_wire::message::Role;
 

@@ -10,6 +10,7 @@ use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::driver::{Driver as _, ServerClient};
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_wire::backup::DivergedBackup;
+use strongroom_wire::cure;
 use strongroom_wire::ownership::Ownership;
 
 use crate::{OwnerSession, cluster_key};
@@ -59,8 +60,8 @@ pub(crate) fn run(session: &OwnerSession, above: Option<u64>, progress: &Progres
         match reported.contains(name) {
             true => progress.step(format_args!("`status` stops warning of {name}; the file stays")),
             false => progress.step(format_args!(
-                "! another cluster has a new backup, {name}: see `strongroom status{}`",
-                owner_dir.dir_option()
+                "! another cluster has a new backup, {name}: see {}",
+                cure!(owner_dir, "status")
             )),
         }
     }

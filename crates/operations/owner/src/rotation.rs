@@ -12,12 +12,14 @@ use strongroom_protocols::message_kinds::former_kit_clients;
 use strongroom_provisioner::admin::ownership_of;
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::ServerClient;
-use strongroom_provisioner::reconcile::members::connect_to_leader;
+use strongroom_provisioner::driver::connect_to_leader;
+use strongroom_provisioner::executor::misplaced;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
+use strongroom_wire::command;
 use strongroom_wire::ownership::{FormerIdentity, KitRotation};
 
-use crate::executor::{CommandExecutor, misplaced};
+use crate::executor::CommandExecutor;
 use crate::gateways::{GatewayLogin, GatewayRecords};
 use crate::session::note_holders;
 use crate::{
@@ -95,12 +97,12 @@ pub fn begin(
         // `status` refers to this list, also while no rotation can begin.
         let description = old.dir.description()?;
         let servers: Vec<_> = description.locations().cloned().collect();
-        access::list(&old, &directory::observe(&old.dir, &description, &servers)?, environment)?;
+        access::list(&old, &directory::observe(&old.dir, &description, &servers)?, environment);
     }
     result?;
     if !owner_dir.is_dry_run() {
-        let (option, kit) = (owner_dir.dir_option(), shell_quote(&file.to_string_lossy()));
-        progress.line(format_args!("  strongroom kit rotate --finish{option} --kit {kit}"));
+        let finish = command!("kit rotate --finish").command_line(&owner_dir.cure_context());
+        progress.line(format_args!("  {finish} --kit {}", shell_quote(&file.to_string_lossy())));
     }
     Ok(())
 }
@@ -149,7 +151,12 @@ pub(crate) fn run_step(
     let CommandEnvironment { prompts, progress, records, .. } = environment;
     let kmip = || GatewayLogin::current(session, GatewayKind::Kmip);
     match step {
-        RotationStep::ListAccess => access::list(session, state, environment)?,
+        RotationStep::ListAccess => {
+            access::list(session, state, environment);
+            if context.is_some() && !session.dir.is_dry_run() {
+                prompts.confirm_on_terminal("Rotate the kit?")?;
+            }
+        }
         RotationStep::SaveKit => {
             context.ok_or_else(|| misplaced(step))?.save_kit(session, state, environment)?
         }

@@ -5,8 +5,8 @@ use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::Result;
 use strongroom_provisioner::admin::ownership_of;
 use strongroom_provisioner::directory::OwnerDir;
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::driver::{self, ServerClient};
-use strongroom_provisioner::reconcile::members::connect_to_leader;
 use strongroom_vault::level::RECORDS_OWNER_COMMANDS;
 use strongroom_wire::ownership::{KitOrigin, Ownership};
 

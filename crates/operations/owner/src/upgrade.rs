@@ -1,11 +1,11 @@
 //! `strongroom upgrade` for servers: each restarts with the program that is installed there.
 
-use strongroom_description::ClusterDescription;
 use strongroom_planner::{Command, UpgradeStep};
 use strongroom_provisioner::directory::OwnerDir;
-use strongroom_provisioner::operations::upgrade::{raise_level, report_restart};
+use strongroom_provisioner::executor::members::MemberSteps;
+use strongroom_provisioner::executor::misplaced;
 use strongroom_provisioner::service_health::wait_for_gateways;
-use strongroom_provisioner::{Progress, Result, driver};
+use strongroom_provisioner::{Result, driver};
 
 use crate::CommandEnvironment;
 use crate::upgrade_lock::UpgradeLock;
@@ -33,10 +33,10 @@ pub fn run(
 
 pub(crate) fn run_step(
     step: &UpgradeStep,
-    (dir, description): (&OwnerDir, &ClusterDescription),
+    (dir, steps): (&OwnerDir, MemberSteps<'_>),
     lock: &mut UpgradeLock,
-    progress: &Progress,
 ) -> Result {
+    let description = steps.description;
     match step {
         UpgradeStep::Lock { .. } => lock.take(dir, &description.staying()),
         UpgradeStep::Restart(target) => {
@@ -50,12 +50,8 @@ pub(crate) fn run_step(
         }
         UpgradeStep::ConfirmRestart { target, was } => {
             wait_for_gateways(dir, description)?;
-            let status = driver::status(dir, description.hsm(&target.hsm_id)?)?;
-            report_restart(&status, was, progress);
-            Ok(())
+            steps.report_restart(target, was)
         }
-        UpgradeStep::SetLevel { raise } => {
-            raise_level(dir, &description.staying(), *raise, progress)
-        }
+        UpgradeStep::CheckSeal(_) | UpgradeStep::Resume(_) => Err(misplaced(step)),
     }
 }

@@ -12,18 +12,20 @@ use strongroom_description::{
 };
 use strongroom_vault::level::HAS_APPLIANCE_RULES;
 use strongroom_wire::appliance::{ApplianceRules, VerifiedAppliance};
+use strongroom_wire::cure;
+use strongroom_wire::cure::{APPLIANCE_OPTIONS as OPTIONS, CureContext};
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::ClusterPhase;
 
 use crate::planner::{Need, Planner};
 use crate::refusal::refuse;
 use crate::{
-    ClaimedServer, Command, Condition, Decision, Observation, Refusal, ServerState, Step, Target,
+    ClaimedServer, ClusterRequest, Command, Condition, MemberStep, Observation, ServerState, Step,
+    Target,
 };
 
 /// The time for the members to replace their secrets, after the last ordinary server has left.
 const NEW_SECRETS_TIMEOUT: Duration = Duration::from_secs(30);
-const OPTIONS: &str = "--appliance IMAGE --machine HASH";
 
 /// What the servers that a command names must be.
 #[derive(Clone, Debug)]
@@ -44,8 +46,6 @@ pub enum ApplianceStep {
     Claim { target: Target, image: String },
     /// Wait while an erased appliance makes its new volume.
     AwaitEmpty(ServerLocation),
-    /// Raise the level of a cluster that was restored from an older version's backup.
-    RaiseLevel,
     /// Sign these rules in place of the observed ones.
     SetRules(Box<ApplianceRules>),
     /// Find out whether the options change a server's stored settings. If not, check and report those.
@@ -62,7 +62,6 @@ impl fmt::Display for ApplianceStep {
             Self::Attest(location) => write!(f, "check the token, machine and image of {location}"),
             Self::Claim { target, .. } => write!(f, "claim the appliance {target}"),
             Self::AwaitEmpty(location) => write!(f, "wait until {location} has a new volume"),
-            Self::RaiseLevel => f.write_str("raise the restored log to this version's level"),
             Self::SetRules(rules) if rules.is_required => {
                 write!(f, "admit appliances only, and record {} of them", rules.members.len())
             }
@@ -77,29 +76,15 @@ impl fmt::Display for ApplianceStep {
     }
 }
 
-/// Completes each `replace` and `add` in a message that would be refused without an appliance's options.
-pub fn with_appliance_options(
-    message: &str,
-    (description, rules): (&ClusterDescription, Option<&ApplianceRules>),
-    takes_appliances_only: bool,
-) -> String {
-    let is_appliance = |name: &str| {
-        let hsm = description.find_hsm(name.trim_matches('\''));
-        hsm.zip(rules).is_some_and(|(hsm, rules)| rules.record(&hsm.hsm_id).is_some())
-    };
-    let complete = |part: &str| {
-        let arguments = ["strongroom replace ", "strongroom add "]
-            .into_iter()
-            .find_map(|command| part.strip_prefix(command))
-            .filter(|it| !it.contains("--appliance"));
-        match arguments.and_then(|it| it.split(' ').next()) {
-            Some(name) if takes_appliances_only || is_appliance(name) => {
-                format!("{part} {OPTIONS}")
-            }
-            _ => part.to_owned(),
-        }
-    };
-    message.split('`').map(complete).collect::<Vec<_>>().join("`")
+/// The names and ids by which commands may name the members that these rules record as appliances.
+pub fn appliance_names(
+    description: &ClusterDescription,
+    rules: Option<&ApplianceRules>,
+) -> Vec<String> {
+    let is_recorded =
+        |hsm: &&HsmDescription| rules.is_some_and(|it| it.record(&hsm.hsm_id).is_some());
+    let names = |hsm: &HsmDescription| [hsm.hsm_id.clone(), hsm.name(), hsm.whereabouts()];
+    description.hsms.iter().filter(is_recorded).flat_map(names).collect()
 }
 
 impl Observation {
@@ -163,15 +148,13 @@ impl Planner<'_> {
             || (!self.state.directory.is_stored && self.initial().has_claimed_appliance())
     }
 
-    /// The decision, with cures that work for this cluster's appliances.
-    pub(crate) fn complete_cures(&self, mut decision: Decision) -> Decision {
-        if let Decision::Refuse(Refusal { message, .. })
-        | Decision::Run(Step::Report { message, .. }) = &mut decision
-        {
-            let cluster = (self.description(), self.state.appliance_rules());
-            *message = with_appliance_options(message, cluster, self.takes_appliances_only());
+    /// What cures need to know to work for this cluster's appliances.
+    pub(crate) fn with_appliance_cures(&self) -> CureContext {
+        CureContext {
+            appliances: appliance_names(self.description(), self.state.appliance_rules()),
+            takes_appliances_only: self.takes_appliances_only(),
+            ..self.cure_context().clone()
         }
-        decision
     }
 
     /// The servers that the command wants in the cluster.
@@ -204,10 +187,10 @@ impl Planner<'_> {
                 (Some(wanted), Some(found)) if found.image != wanted.image => refuse!(
                     InvalidRequest,
                     "{location} runs the image {}, and --appliance names {}. To upgrade it, boot its machine from a new \
-                     disk with that image, and run `strongroom replace {location} {OPTIONS}{}`",
+                     disk with that image, and run {}",
                     found.image,
                     wanted.image,
-                    self.option()
+                    cure!(self, "replace {} --appliance IMAGE --machine HASH", location)
                 ),
                 (Some(wanted), Some(found)) if !wanted.machines.contains(&found.machine) => {
                     refuse!(
@@ -237,9 +220,10 @@ impl Planner<'_> {
             refuse!(
                 InvalidRequest,
                 "{} also has {}, which is an ordinary server. For a new cluster of appliances, give a new --dir and empty \
-                 appliances. To move a running cluster, use `strongroom replace`",
-                self.state.directory.path,
-                hsm.whereabouts()
+                 appliances. To move a running cluster, use {}",
+                self.cure_context().dir,
+                hsm.whereabouts(),
+                cure!(self, "replace OLD NEW --appliance IMAGE --machine HASH")
             );
         }
         Ok(())
@@ -301,8 +285,8 @@ impl Planner<'_> {
         if self.state.leader().is_some_and(|it| it.status.level < HAS_APPLIANCE_RULES) {
             refuse!(
                 VersionTooOld,
-                "appliances need version 0.5.0 on all servers, and its log format: run `strongroom upgrade --raise{}` first",
-                self.option()
+                "appliances need version 0.5.0 on all servers, and its log format: run {} first",
+                cure!(self, "upgrade --raise")
             );
         }
         Ok(())
@@ -321,8 +305,9 @@ impl Planner<'_> {
     pub(crate) fn await_erased(&self, location: &ServerLocation) -> Need {
         let before = self.initial().server(location).and_then(ServerState::claimed);
         let is_erasure = |step: &Step| match step {
-            Step::EraseRemoved(target) | Step::EraseUnknown { target, .. } => {
-                target.location == *location
+            Step::EraseUnknown { target, .. } => target.location == *location,
+            Step::Member(MemberStep::Erase(hsm)) => {
+                before.is_some_and(|it| it.hsm_id == hsm.hsm_id)
             }
             _ => false,
         };
@@ -352,7 +337,8 @@ impl Planner<'_> {
             Some(it) => it.is_required,
         };
         if leader.level < HAS_APPLIANCE_RULES && !has_ordinary {
-            return self.run(Step::Appliance(ApplianceStep::RaiseLevel));
+            // It was restored from an older version's backup.
+            return self.run(self.through_leader(ClusterRequest::RaiseLevel)?);
         }
         self.check_level()?;
         let images: BTreeSet<_> = members.iter().map(|it| it.image.clone()).collect();
@@ -391,9 +377,8 @@ impl Planner<'_> {
                 "appliances",
                 format_args!(
                     "! the cluster records {id} as an appliance, but its server's certificate does not match: root on a \
-                     member has forged that record, and can read all keys. Run `strongroom replace {id} NEW --force \
-                     {OPTIONS}{}`",
-                    self.option()
+                     member has forged that record, and can read all keys. Run {}",
+                    cure!(self, "replace {} NEW --force --appliance IMAGE --machine HASH", id)
                 ),
             );
         }
@@ -419,9 +404,9 @@ impl Planner<'_> {
         self.report(
             "appliances",
             format_args!(
-                "! all members are appliances, but the cluster does not require that yet{obstacles}. `strongroom \
-                 renew{}` with the kit finishes the move",
-                self.option()
+                "! all members are appliances, but the cluster does not require that yet{obstacles}. {} with the kit \
+                 finishes the move",
+                cure!(self, "renew")
             ),
         )
     }

@@ -1,6 +1,7 @@
 //! Changes of the appliances' settings: `appliance set`, and the options of a repeated command.
 
 use strongroom_description::{HsmDescription, ServerLocation};
+use strongroom_wire::cure;
 
 use crate::planner::{MapRefusal as _, Need, Planner};
 use crate::refusal::refuse;
@@ -66,9 +67,9 @@ impl Planner<'_> {
         if let Some(name) = joined.chain(joining).next() {
             refuse!(
                 JoinUnfinished,
-                "{beginning} another command adds or has added {name}. Finish that command or give it up, as \
-                 `strongroom status{}` says, and then repeat this one",
-                self.option()
+                "{beginning} another command adds or has added {name}. Finish that command or give it up, as {} says, and \
+                 then repeat this one",
+                cure!(self, "status")
             );
         }
         Ok(())
@@ -88,8 +89,8 @@ impl Planner<'_> {
                 Some(hsm) => hsms.push(hsm),
                 None => refuse!(
                     UnknownServer,
-                    "the cluster has no appliance {name}: `strongroom status{}` lists its servers",
-                    self.option()
+                    "the cluster has no appliance {name}: {} lists its servers",
+                    cure!(self, "status")
                 ),
             }
         }
@@ -109,8 +110,8 @@ impl Planner<'_> {
         if !failures.is_empty() {
             refuse!(
                 ServerUnavailable,
-                "no setting was changed, because all servers must respond first. `strongroom status{}` names the cure{failures}",
-                self.option()
+                "no setting was changed, because all servers must respond first. {} names the cure{failures}",
+                cure!(self, "status")
             );
         }
         let lock = self.once(Step::Upgrade(UpgradeStep::Lock { restarts: 0 }));

@@ -2,12 +2,14 @@
 
 use strongroom_description::{HsmDescription, PendingRemoval, ServerLocation};
 use strongroom_wire::admin::HsmState;
+use strongroom_wire::cure;
+use strongroom_wire::health::ProblemKind;
 
 use crate::enrolment::{EnrolmentRequest, check_locations};
 use crate::members::has_joined;
 use crate::planner::{LEADER_TIMEOUT, MapRefusal as _, Need, Planner};
 use crate::refusal::refuse;
-use crate::{Condition, ServerState, Step, Target, mismatches, records};
+use crate::{Condition, ServerState, Step, Target, impairment, mismatches, records};
 
 impl Planner<'_> {
     pub(crate) fn add(&self, locations: &[ServerLocation]) -> Need {
@@ -21,6 +23,13 @@ impl Planner<'_> {
             )?;
         }
         self.reconcile()?;
+        // A `replace` that has not begun to remove the old server is given up, unless that one is suspect.
+        self.clear_records(|record| {
+            let is_added = |name: &str| locations.iter().any(|it| it.name == name);
+            record.leaving.is_some()
+                && !record.distrusted
+                && record.joining.first().is_some_and(|it| is_added(&it.name))
+        })?;
         self.check_running(locations)
     }
 
@@ -28,11 +37,8 @@ impl Planner<'_> {
     fn check_running(&self, locations: &[ServerLocation]) -> Need {
         for hsm in self.staying().filter(|hsm| locations.iter().any(|it| hsm.is_on(it))) {
             if let Err(problem) = self.state.report(hsm) {
-                let (name, option) = (hsm.name(), self.option());
-                refuse!(
-                    ServerUnavailable,
-                    "{problem}\nIf its data is lost, run `strongroom replace {name}{option}`"
-                );
+                let replace = cure!(self, "replace {}", hsm.name());
+                refuse!(ServerUnavailable, "{problem}\nIf its data is lost, run {replace}");
             }
         }
         Ok(())
@@ -72,9 +78,10 @@ impl Planner<'_> {
         if self.initial().description().hsms.len() == 1 {
             refuse!(
                 RemovalRefused,
-                "{} is the only server. If it works, add another with `strongroom add` first. If it is lost, only a \
+                "{} is the only server. If it works, add another with {} first. If it is lost, only a \
                  backup has its keys: use `strongroom restore`",
-                old.whereabouts()
+                old.whereabouts(),
+                cure!(self, "add SERVER")
             );
         }
         self.check_successor(old, new)?;
@@ -119,10 +126,9 @@ impl Planner<'_> {
         }
         refuse!(
             ServerInUse,
-            "{} is a member already, so it can't replace {name}. Name an empty server, or shrink the cluster with \
-             `strongroom leave {name}{}`",
+            "{} is a member already, so it can't replace {name}. Name an empty server, or shrink the cluster with {}",
             server.location,
-            self.option(),
+            cure!(self, "leave {}", old.name()),
             name = old.name(),
         )
     }
@@ -139,7 +145,8 @@ impl Planner<'_> {
         !has_joined(hsm)
             || server.hsm.as_ref().is_ok_and(|it| {
                 matches!(it.status.state(), HsmState::Serving | HsmState::CatchingUp)
-                    && it.impairment.is_none()
+                    && impairment(&it.status).is_none()
+                    && it.status.problems_of(ProblemKind::ReplicaMismatch).next().is_none()
             })
     }
 
@@ -164,9 +171,9 @@ impl Planner<'_> {
         let Some(former) = former else {
             refuse!(
                 UnknownServer,
-                "the cluster has no server {name}. `strongroom status{option}` lists them, and `strongroom add \
-                 SERVER{option}` adds one",
-                option = self.option()
+                "the cluster has no server {name}. {} lists them, and {} adds one",
+                cure!(self, "status"),
+                cure!(self, "add SERVER")
             );
         };
         let new = std::slice::from_ref(new.unwrap_or(&former));
@@ -176,13 +183,13 @@ impl Planner<'_> {
     }
 
     /// For a repeated command. `force` comes too late for an HSM that has given a receipt.
-    fn report_departed(&self, name: &str, force: bool) -> Need {
+    pub(crate) fn report_departed(&self, name: &str, force: bool) -> Need {
         let departed = self.initial().description().find_departed(name);
         let is_recorded_as_forced = self.record_of_leaving(name).is_some_and(|it| it.distrusted);
         if force && !is_recorded_as_forced {
             let leaving = departed.and_then(|hsm| hsm.leaving.as_ref());
             let name = departed.map_or_else(|| name.to_owned(), HsmDescription::name);
-            mismatches::check_left_by_force(&name, leaving, self.option())?;
+            mismatches::check_left_by_force(&name, leaving, self.cure_context())?;
         }
         let Some(hsm) = departed else {
             return self.report("departed", format_args!("{name} has left the cluster already"));
@@ -198,6 +205,11 @@ impl Planner<'_> {
             )?;
         }
         Ok(())
+    }
+
+    pub(crate) fn refuse_unknown<T>(&self, name: &str) -> Need<T> {
+        let status = cure!(self, "status");
+        refuse!(UnknownServer, "the region has no HSM {name}; {status} lists its HSMs")
     }
 
     /// Other HSMs that are down or yet to join stay so, and are only reported.
@@ -230,7 +242,7 @@ impl Planner<'_> {
                 ),
             )?;
         } else {
-            refuse!(UnknownServer, "{}", strongroom_description::UnknownHsm(name.to_owned()));
+            return self.refuse_unknown(name);
         }
         self.remove_marked()?;
         if self.leader()?.status.changing {

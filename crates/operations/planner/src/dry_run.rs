@@ -11,9 +11,9 @@ use strongroom_wire::message::{ClusterPhase, MemberRole};
 use strongroom_wire::ownership::{FormerIdentity, KitRotation};
 
 use crate::{
-    ApplianceStep, ClaimedServer, Executor, FailureKind, GatewayStep, HsmReport, Observation,
-    RotationStep, ServerState, SetupStep, Step, StepEffect, Target, UnavailableReason, is_member,
-    records,
+    ApplianceStep, ClaimedServer, ClusterRequest, Executor, FailureKind, GatewayStep, HsmReport,
+    MemberStep, MemberTarget, Observation, ObservedServer, RotationStep, ServerState, SetupStep,
+    Step, StepEffect, Target, UnavailableReason, UpgradeStep, is_member, records,
 };
 
 /// Longer than any wait: nothing changes by itself.
@@ -70,10 +70,9 @@ impl<E: Executor, F: FnMut(&Step)> Executor for DryRun<E, F> {
             Step::Appliance(ApplianceStep::Attest(location)) if !self.erased.contains(location) => {
                 return self.real.execute(step, observation);
             }
-            Step::EraseUnknown { target, .. } | Step::EraseRemoved(target) => {
-                let was_claimed =
-                    observation.server(&target.location).and_then(ServerState::claimed);
-                self.erased.extend(was_claimed.map(|_| target.location.clone()));
+            Step::EraseUnknown { target: Target { hsm_id, .. }, .. }
+            | Step::Member(MemberStep::Erase(MemberTarget { hsm_id, .. })) => {
+                self.erased.extend(server_of(observation, hsm_id).map(|it| it.location));
             }
             _ => {}
         }
@@ -84,8 +83,11 @@ impl<E: Executor, F: FnMut(&Step)> Executor for DryRun<E, F> {
         E::kind_of(error)
     }
 
-    fn pause(&mut self) -> Duration {
+    fn pause(&mut self) {
         self.waited += PAUSE;
+    }
+
+    fn elapsed(&self) -> Duration {
         self.waited
     }
 }
@@ -105,8 +107,14 @@ pub(crate) fn predict(state: &mut Observation, step: &Step) -> StepEffect {
         }),
         Step::Claim(target) => claim(state, target, None),
         Step::Appliance(step) => predict_for_appliances(state, step),
-        Step::EraseUnknown { target, .. } | Step::EraseRemoved(target) => erase(state, target),
-        Step::Start(targets) => targets.iter().for_each(|target| start(state, target)),
+        Step::EraseUnknown { target, .. } => erase(state, target),
+        Step::Start(all) => all.iter().for_each(|hsm| on_server(state, hsm, start)),
+        Step::Member(step) => predict_for_members(state, step),
+        Step::Upgrade(UpgradeStep::Restart(hsm)) => for_members(state, |it| {
+            if it.status.hsm_id == hsm.hsm_id {
+                it.status.level_known = it.status.level_known.max(LEVEL);
+            }
+        }),
         Step::Initialise(_) => for_members(state, |it| {
             it.status.set_phase(ClusterPhase::Initialized);
             it.has_kit_certificate = true;
@@ -119,8 +127,6 @@ pub(crate) fn predict(state: &mut Observation, step: &Step) -> StepEffect {
             report.status.set_phase(ClusterPhase::Active);
             set_report(state, target, report);
         }
-        Step::Admit(target) | Step::Reintroduce(target) => admit(state, target),
-        Step::Remove(target) => remove(state, target),
         Step::SignKey { .. } => for_members(state, |it| it.has_kit_certificate = true),
         Step::Gateway(kind, GatewayStep::Configure(target, info)) => {
             if let Some(server) = claimed(state, target) {
@@ -151,13 +157,42 @@ pub(crate) fn predict(state: &mut Observation, step: &Step) -> StepEffect {
     StepEffect::Changed
 }
 
+fn predict_for_members(state: &mut Observation, step: &MemberStep) {
+    match step {
+        MemberStep::Request { request, .. } => match request {
+            ClusterRequest::Admit { hsm, .. } | ClusterRequest::Reintroduce(hsm) => {
+                on_server(state, hsm, admit)
+            }
+            ClusterRequest::Remove { hsm, .. } => remove(state, hsm),
+            ClusterRequest::RaiseLevel => {
+                for_members(state, |it| it.status.level = it.status.level_known)
+            }
+        },
+        MemberStep::Erase(hsm) => on_server(state, hsm, erase),
+        MemberStep::UpdateAddresses { .. }
+        | MemberStep::ConfirmReady(_)
+        | MemberStep::PrepareLeave(_)
+        | MemberStep::ReportLevel { .. } => {}
+    }
+}
+
+/// The server that answers with this HSM.
+fn server_of(state: &Observation, hsm_id: &str) -> Option<Target> {
+    let has_hsm = |it: &&ObservedServer| it.state.claimed().is_some_and(|it| it.hsm_id == hsm_id);
+    Some(Target::at(hsm_id, &state.servers.iter().find(has_hsm)?.location))
+}
+
+fn on_server(state: &mut Observation, hsm: &MemberTarget, change: fn(&mut Observation, &Target)) {
+    let described = state.description().hsm(&hsm.hsm_id).ok().and_then(Target::of);
+    described.inspect(|target| change(state, target));
+}
+
 fn predict_for_appliances(state: &mut Observation, step: &ApplianceStep) {
     match step {
         ApplianceStep::Claim { target, image } => {
             let identity = ApplianceIdentity { image: image.clone(), machine: String::new() };
             claim(state, target, Some(identity))
         }
-        ApplianceStep::RaiseLevel => for_members(state, |it| it.status.level = LEVEL),
         ApplianceStep::SetRules(rules) => for_members(state, |it| {
             it.status.ownership.get_or_insert_default().appliances = Some((**rules).clone());
             it.status.appliance_obstacles.clear();
@@ -281,7 +316,7 @@ fn admit(state: &mut Observation, target: &Target) {
     }
 }
 
-fn remove(state: &mut Observation, target: &Target) {
+fn remove(state: &mut Observation, target: &MemberTarget) {
     let gives_receipt = |hsm: &HsmDescription| {
         state.status(hsm).is_some() && hsm.leaving.as_ref().is_none_or(|it| !it.distrusted)
     };

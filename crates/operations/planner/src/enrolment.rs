@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
 use strongroom_wire::admin::HsmState;
+use strongroom_wire::cure;
 use strongroom_wire::limits::MEMBERS_MAX;
 use strongroom_wire::message::ClusterPhase;
 use strongroom_wire::ownership::{CommandKind, UnfinishedCommand};
@@ -84,20 +85,20 @@ impl Planner<'_> {
     ) -> Need {
         let others: Vec<_> =
             description.staying().into_iter().filter(|hsm| hsm.hsm_id != *hsm_id).collect();
-        let option = self.option();
         if let Some(hsm) = others.iter().find(|hsm| hsm.is_on(location)) {
             refuse!(
                 ServerInUse,
-                "the cluster has {} on {location}, but another server answers there now: if the old one is lost, run \
-                 `strongroom replace {location}{option}`",
-                hsm.hsm_id
+                "the cluster has {} on {location}, but another server answers there now: if the old one is lost, run {}",
+                hsm.hsm_id,
+                cure!(self, "replace {}", location)
             );
         }
         check_locations(others.iter().filter_map(HsmDescription::location).chain([location]))?;
         if description.hsm(hsm_id).is_ok_and(|hsm| hsm.leaving.is_some()) {
             refuse!(
                 RemovalUnfinished,
-                "the removal of {location} is not finished. Run `strongroom leave {location}{option}`, and then add it again"
+                "the removal of {location} is not finished. Run {}, and then add it again",
+                cure!(self, "leave {}", location)
             );
         }
         Ok(())
@@ -159,7 +160,7 @@ impl Planner<'_> {
         let step = Step::EraseUnknown { target: target.clone(), force };
         let is_serving = self.state.members().any(|it| it.status.state() == HsmState::Serving);
         if self.attempt(step.clone())?.is_err() && !is_serving {
-            let cure = mismatches::replaced_servers_cure(self.option());
+            let cure = mismatches::replaced_servers_cure().print(self.cure_context());
             refuse!(
                 DirectoryOutdated,
                 "{target} runs {}, which this directory does not know. {cure}",

@@ -9,6 +9,7 @@ use strongroom_description::{
 };
 use strongroom_vault::level::{HAS_WORKLOAD_LOGINS, OWNER_RESETS_GATEWAY_USERS};
 use strongroom_wire::admin::StatusReply;
+use strongroom_wire::cure;
 
 use crate::planner::{ATTEMPTS_MAX, MapRefusal as _, Need, Planner};
 use crate::{
@@ -200,9 +201,8 @@ impl Planner<'_> {
         let by_admin = Step::Gateway(kind, GatewayStep::ResetByAdmin { generation, round });
         if self.leader()?.status.level < OWNER_RESETS_GATEWAY_USERS {
             let cure = format!(
-                "From log level 4 on the kit sets this password without an admin: run `strongroom upgrade --raise{}`, and \
-                 repeat this command",
-                self.option()
+                "From log level 4 on the kit sets this password without an admin: run {}, and repeat this command",
+                cure!(self, "upgrade --raise")
             );
             return self.once(by_admin).map(drop).reword(|problem| format!("{problem}\n{cure}"));
         }

@@ -1,6 +1,10 @@
 //! What one command has seen and done so far. It lives in memory, and ends with the command.
 
-use crate::{Condition, Observation, Refusal, Step};
+use std::time::Duration;
+
+use strongroom_description::HsmDescription;
+
+use crate::{Condition, MemberTarget, Observation, Refusal, Step};
 
 /// The past of one command.
 #[derive(Clone, Debug, Default)]
@@ -9,11 +13,16 @@ pub struct History {
     /// new HSM later.
     pub(crate) initial: Observation,
     pub(crate) steps: Vec<(Step, Result<StepEffect, StepFailure>)>,
+    /// When each step began.
+    started: Vec<Duration>,
+    /// When the newest observation was made.
+    now: Duration,
     /// Each with the number of steps before it.
     pub(crate) timed_out: Vec<(Condition, usize)>,
     /// The commit index when a leader was first seen after the last step. Under load the log never stands still, so a
     /// member has caught up when it has applied this.
     pub(crate) commit_goal: Option<u64>,
+    pub(crate) has_seen_leader: bool,
     /// Once it is set, the planner only withdraws the command's marks.
     pub(crate) refusal: Option<Refusal>,
     pub(crate) steps_before_refusal: usize,
@@ -46,8 +55,10 @@ pub enum FailureKind {
     Conflict,
     /// The cluster has no leader.
     NoLeader,
-    /// The cluster keeps an HSM that was to leave.
+    /// An HSM keeps a member that was to leave.
     RemovalRefused,
+    /// The members can't reach the HSM that they have admitted.
+    Unreached,
     /// A gateway's user is missing or locked, or has an unknown password.
     GatewayLogin,
     /// A policy of the cluster forbids the step.
@@ -65,7 +76,9 @@ impl StepEffect {
 
 impl History {
     /// Takes each observation before it is planned on.
-    pub fn observe(&mut self, observation: &Observation) {
+    pub fn observe(&mut self, observation: &Observation, now: Duration) {
+        self.now = now;
+        self.has_seen_leader |= observation.leader().is_some();
         if self.steps.is_empty() {
             self.initial = observation.clone();
         }
@@ -75,6 +88,7 @@ impl History {
     /// Takes the result of a step.
     pub fn record(&mut self, step: Step, outcome: Result<StepEffect, StepFailure>) {
         self.steps.push((step, outcome));
+        self.started.push(self.now);
         self.commit_goal = None;
     }
 
@@ -110,12 +124,23 @@ impl History {
         self.steps.iter().rposition(|(step, outcome)| outcome.is_ok() && is_such(step))
     }
 
+    /// Whether the command has tried to start this HSM.
+    pub(crate) fn has_started(&self, hsm: &HsmDescription) -> bool {
+        let is_among = |all: &[MemberTarget]| all.iter().any(|it| it.hsm_id == hsm.hsm_id);
+        self.has_tried(|step| matches!(step, Step::Start(all) if is_among(all)))
+    }
+
     pub(crate) fn has_done(&self, is_such: impl Fn(&Step) -> bool) -> bool {
         self.last_success(is_such).is_some()
     }
 
     /// The positions of this step's attempts.
     pub(crate) fn attempts(&self, step: &Step) -> Vec<usize> {
-        (0..self.steps.len()).filter(|at| self.steps[*at].0 == *step).collect()
+        (0..self.steps.len()).filter(|at| self.steps[*at].0.repeats(step)).collect()
+    }
+
+    /// The time since this step's first attempt.
+    pub(crate) fn time_spent_on(&self, step: &Step) -> Duration {
+        self.attempts(step).first().map_or(Duration::ZERO, |at| self.now - self.started[*at])
     }
 }

@@ -5,25 +5,47 @@ use std::time::Duration;
 
 use strongroom_description::HsmDescription;
 use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::cure;
+use strongroom_wire::cure::{DeploymentMode, Procedure};
 use strongroom_wire::health::ProblemKind;
-use strongroom_wire::message::{ClusterPhase, MemberRole};
+use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole};
 
 use crate::membership::{RefreshOutcome, refresh};
 use crate::planner::{EFFECT_TIMEOUT, ELECTION_TIMEOUT, LEADER_TIMEOUT, Need, Planner};
 use crate::refusal::refuse;
-use crate::{Condition, Decision, FailureKind, Step, Target, is_member, mismatches};
+use crate::{
+    ClusterRequest, Condition, Decision, FailureKind, MemberStep, MemberTarget, Observation, Step,
+    Target, impairment, is_member, mismatches,
+};
 
 /// The time for an HSM to catch up: with a million keys it has half a gigabyte to write.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
-/// Whether the cluster has ever listed it.
+/// The time for an HSM that has started to respond again.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time for a member that was away to take the current member list.
+const REINTRODUCTION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Whether the cluster has ever listed it. Only for servers is that recorded.
 pub(crate) fn has_joined(hsm: &HsmDescription) -> bool {
-    hsm.server.as_ref().is_some_and(|server| server.has_joined)
+    hsm.server.as_ref().is_none_or(|server| server.has_joined)
+}
+
+impl Observation {
+    /// An HSM that a recovery has given up may still run, but never serves again.
+    pub(crate) fn is_given_up(&self, status: &StatusReply) -> bool {
+        status.state() == HsmState::Retired
+            && self.leader().is_some_and(|it| it.status.member(&status.hsm_id).is_none())
+    }
 }
 
 impl Planner<'_> {
     /// The end of most commands. It finishes whatever an interrupted one has left in the directory or the cluster.
     pub(crate) fn reconcile(&self) -> Need {
+        if self.is_region() {
+            return self.reconcile_members();
+        }
         self.reconcile_servers()?;
         self.clear_records(|_| false)?;
         self.require_appliances()
@@ -37,6 +59,7 @@ impl Planner<'_> {
     pub(crate) fn reconcile_members(&self) -> Need {
         self.start_hsms()?;
         self.found_cluster()?;
+        self.update_addresses()?;
         self.remove_marked()?;
         self.record_appliances()?;
         self.admit_waiting()?;
@@ -46,13 +69,13 @@ impl Planner<'_> {
 
     /// A member that stays down is only reported; one that should join must run.
     pub(crate) fn start_hsms(&self) -> Need {
-        let was_started = |hsm: &HsmDescription| {
-            self.history.has_tried(|step| matches!(step, Step::Start(all) if all.iter().any(|it| it.hsm_id == hsm.hsm_id)))
-        };
+        if self.is_region() {
+            return self.start_processes();
+        }
         let stopped = self
             .staying()
             .filter(|hsm| self.state.server_of(hsm).is_some_and(|it| it.hsm.is_err()));
-        let stopped = Target::all(stopped.filter(|hsm| !was_started(hsm)));
+        let stopped = MemberTarget::all(stopped.filter(|hsm| !self.history.has_started(hsm)));
         if !stopped.is_empty() {
             return Err(Decision::Run(Step::Start(stopped)));
         }
@@ -64,9 +87,8 @@ impl Planner<'_> {
                 }
                 refuse!(
                     JoinUnfinished,
-                    "{problem}\nIt is yet to join. Repeat this command, or give it up: `strongroom leave {} --force{}`",
-                    hsm.whereabouts(),
-                    self.option()
+                    "{problem}\nIt is yet to join. Repeat this command, or give it up: {}",
+                    cure!(self, "leave {} --force", hsm.whereabouts())
                 );
             }
             self.report(&hsm.hsm_id, format_args!("! {problem}"))?;
@@ -78,11 +100,18 @@ impl Planner<'_> {
     /// have any key signed, by claiming to have no owner.
     pub(crate) fn found_cluster(&self) -> Need {
         let hsms = &self.description().hsms;
-        let has_owner = hsms.iter().any(has_joined)
+        let has_owner = hsms.iter().any(|it| it.server.is_some() && has_joined(it))
             || self.state.members().any(|it| it.status.phase() != ClusterPhase::Uninitialized);
-        if !has_owner && let Some(founder) = self.staying().find(|hsm| !hsm.joins) {
+        // The owner of a control plane's cluster signs through the API.
+        if !has_owner
+            && self.mode() != DeploymentMode::ControlPlane
+            && let Some(founder) = self.staying().find(|hsm| !hsm.joins)
+        {
+            if let Err(problem) = self.state.report(founder) {
+                refuse!(ServerUnavailable, "{problem}");
+            }
             self.leader()?;
-            return Target::of(founder).map_or(Ok(()), |it| self.run(Step::Initialise(it)));
+            return self.run(Step::Initialise(founder.into()));
         }
         // From here on there is a cluster: an HSM that loses its directory must not make another.
         let mut description = self.description().clone();
@@ -94,20 +123,32 @@ impl Planner<'_> {
     fn admit_waiting(&self) -> Need {
         let mut unapproved = Vec::new();
         for (hsm, status) in self.staying().filter_map(|hsm| Some((hsm, self.state.status(hsm)?))) {
-            let Some(target) = Target::of(hsm).filter(|_| status.state() == HsmState::Waiting)
-            else {
+            if status.state() != HsmState::Waiting {
                 continue;
-            };
-            if let Some(problem) =
-                mismatches::too_old(hsm, status, self.leader()?.status.level, self.option())
-            {
+            }
+            let leader = &self.leader()?.status;
+            if let Some(problem) = mismatches::too_old(hsm, status, leader.level) {
                 refuse!(
                     VersionTooOld,
-                    "{problem}\nIf this command is `init` or `restore`, repeat it instead of `add`"
+                    "{}\nIf this command is `init` or `restore`, repeat it instead of `add`",
+                    problem.print(self.cure_context())
                 );
             }
-            self.check_name_is_free(&target)?;
-            match self.attempt(Step::Admit(target))? {
+            // A copy of the leader would decide which state counts as right.
+            if let Some(mismatch) = leader.problems_of(ProblemKind::ReplicaMismatch).next() {
+                refuse!(
+                    JoinUnfinished,
+                    "{} can't join yet: {}",
+                    hsm.name(),
+                    mismatch.printed(self.cure_context()).message
+                );
+            }
+            Target::of(hsm).iter().try_for_each(|it| self.check_name_is_free(it))?;
+            let is_endorsed = leader.join_policy.is_some_and(|it| it.policy() == JoinPolicy::Owner)
+                || leader.appliance_rules().is_some();
+            let step =
+                self.through_leader(ClusterRequest::Admit { hsm: hsm.into(), is_endorsed })?;
+            match self.persist(step, (FailureKind::Unreached, LEADER_TIMEOUT))? {
                 Ok(_) => {}
                 Err((FailureKind::Prohibited, refusal)) => unapproved.push(refusal.message),
                 Err((_, refusal)) => return Err(refusal.into()),
@@ -125,49 +166,57 @@ impl Planner<'_> {
         if let Some(other) = members.find(|it| it.name == location.name && it.hsm_id != *hsm_id) {
             refuse!(
                 ServerInUse,
-                "the cluster already has {id} under the name {location}, but another HSM answers there. Run `strongroom leave \
-                 {id} --force{}`, and repeat this command",
-                self.option(),
+                "the cluster already has {id} under the name {location}, but another HSM answers there. Run {}, and repeat \
+                 this command",
+                cure!(self, "leave {} --force", other.hsm_id),
                 id = other.hsm_id,
             );
         }
         Ok(())
     }
 
-    /// HSMs that a recovery has given up may still run, but never serve again: nothing waits for them.
     fn await_running_members(&self) -> Need {
-        let is_given_up = |status: &StatusReply| {
-            let is_unlisted =
-                |leader: &StatusReply| leader.members.iter().all(|it| it.hsm_id != status.hsm_id);
-            status.state() == HsmState::Retired
-                && self.state.leader().is_some_and(|it| is_unlisted(&it.status))
-        };
+        // A busy one may miss a request for its status.
+        if self
+            .state
+            .processes
+            .iter()
+            .any(|it| it.is_started && !it.has_exited && it.report.is_err())
+        {
+            self.wait_at_most(Condition::Effect, BUSY_TIMEOUT)?;
+        }
         let running: Vec<_> = self
             .staying()
-            .filter(|hsm| self.state.status(hsm).is_some_and(|it| !is_given_up(it)))
+            .filter(|hsm| self.state.status(hsm).is_some_and(|it| !self.state.is_given_up(it)))
             .collect();
-        let targets = Target::all(running.iter().copied());
-        let is_confirmed = |step: &Step| matches!(step, Step::ConfirmReady(all) if targets.iter().all(|it| all.contains(it)));
-        let removal = self.history.last_success(|step| matches!(step, Step::Remove(_)));
-        if self.history.last_success(is_confirmed) > removal {
+        let targets = MemberTarget::all(running.iter().copied());
+        let is_confirmation = |step: &Step| match step {
+            Step::Member(MemberStep::ConfirmReady(all)) => {
+                targets.iter().all(|it| all.contains(it))
+            }
+            _ => false,
+        };
+        let removal =
+            self.history.last_success(|step| matches!(step, Step::Member(MemberStep::Erase(_))));
+        if self.history.last_success(is_confirmation) > removal {
             return Ok(());
-        }
-        if running.iter().any(|hsm| self.is_listed_elsewhere(hsm)) {
-            self.once(Step::UpdateAddresses(targets.clone()))?;
         }
         match running[..] {
             [] | [_] => self.check_impairments(&running)?,
             _ => self.await_ready(&running)?,
         }
-        Err(Decision::Run(Step::ConfirmReady(targets)))
+        Err(Decision::Run(Step::Member(MemberStep::ConfirmReady(targets))))
     }
 
-    /// Each HSM announces its own address, but if all have moved at once, none can tell another.
-    fn is_listed_elsewhere(&self, hsm: &HsmDescription) -> bool {
-        let others = self.state.members().filter(|it| it.status.hsm_id != hsm.hsm_id);
-        others
-            .flat_map(|it| &it.status.members)
-            .any(|it| it.hsm_id == hsm.hsm_id && it.address != hsm.address.to_string())
+    fn update_addresses(&self) -> Need {
+        let running = self.description().hsms.iter().filter(|hsm| self.state.status(hsm).is_some());
+        for (to, status) in running.clone().filter_map(|hsm| Some((hsm, self.state.status(hsm)?))) {
+            let moved = MemberTarget::all(running.clone().filter(|hsm| has_moved(status, hsm)));
+            if !moved.is_empty() {
+                self.once(Step::Member(MemberStep::UpdateAddresses { to: to.into(), moved }))?;
+            }
+        }
+        Ok(())
     }
 
     /// Waits until these members serve and have caught up, and the voters are stable.
@@ -175,17 +224,30 @@ impl Planner<'_> {
         self.check_impairments(hsms)?;
         let statuses: Vec<_> = hsms.iter().filter_map(|hsm| self.state.status(hsm)).collect();
         let outdated = with_outdated_membership(&statuses);
-        for target in
-            Target::all(hsms.iter().copied().filter(|hsm| outdated.contains(&hsm.hsm_id.as_str())))
-        {
-            self.once(Step::Reintroduce(target))?;
+        for hsm in hsms.iter().filter(|hsm| outdated.contains(&hsm.hsm_id.as_str())) {
+            let step = self.through_leader(ClusterRequest::Reintroduce((*hsm).into()))?;
+            match self.persist(step, (FailureKind::Unreached, REINTRODUCTION_TIMEOUT))? {
+                Ok(_) => {}
+                Err((FailureKind::Unreached, _)) => refuse!(
+                    StepFailed,
+                    "the other members do not reach {}: check its {}",
+                    hsm.whereabouts(),
+                    Procedure::PeerPort.print(self.cure_context())
+                ),
+                Err((_, refusal)) => return Err(refusal.into()),
+            }
         }
         let behind: Vec<_> = hsms.iter().filter_map(|hsm| self.unreadiness(hsm)).collect();
         if behind.is_empty() {
             return Ok(());
         }
         let catches_up = statuses.iter().any(|it| it.state() == HsmState::CatchingUp);
-        self.wait(Condition::Ready, if catches_up { CATCH_UP_TIMEOUT } else { LEADER_TIMEOUT })?;
+        if !hsms.iter().filter_map(|hsm| self.state.process(hsm)).any(|it| it.has_exited) {
+            self.wait(
+                Condition::Ready,
+                if catches_up { CATCH_UP_TIMEOUT } else { LEADER_TIMEOUT },
+            )?;
+        }
         refuse!(NotReady, "{}", behind.join("\n"))
     }
 
@@ -198,7 +260,13 @@ impl Planner<'_> {
                 }
                 self.wait(Condition::Election, ELECTION_TIMEOUT)?;
             }
-            impairments.extend(report.impairment.clone());
+            match impairment(&report.status).map(|it| it.printed(self.cure_context())) {
+                // It serves and votes.
+                Some(it) if it.kind() == ProblemKind::ReplicaMismatch => {
+                    self.report(&it.message, format_args!("! {}", it.message))?
+                }
+                problem => impairments.extend(problem.map(|it| it.message)),
+            }
         }
         if !impairments.is_empty() {
             refuse!(NotReady, "{}", impairments.join("\n"));
@@ -209,11 +277,9 @@ impl Planner<'_> {
     fn unreadiness(&self, hsm: &HsmDescription) -> Option<String> {
         let id = &hsm.hsm_id;
         // Another copy of the directory may have removed it meanwhile.
-        if has_joined(hsm)
-            && self
-                .state
-                .leader()
-                .is_some_and(|it| it.status.members.iter().all(|it| it.hsm_id != *id))
+        if !self.is_region()
+            && has_joined(hsm)
+            && self.state.leader().is_some_and(|it| it.status.member(id).is_none())
         {
             return None;
         }
@@ -250,6 +316,9 @@ impl Planner<'_> {
 
     /// Notes who has joined, signs a new key, and writes `client.json`.
     pub(crate) fn publish_members(&self) -> Need {
+        if self.is_region() {
+            return self.publish_region();
+        }
         let (leader, mut description) = (&self.leader()?.status, self.description().clone());
         description.lineage_id = Some(leader.lineage_id());
         for hsm in &mut description.hsms {
@@ -270,7 +339,7 @@ impl Planner<'_> {
         self.save(description)?;
         self.sign_key()?;
         self.once(Step::WriteClientConfig {
-            servers: Target::all(self.staying()),
+            servers: MemberTarget::all(self.staying()),
             generation: leader.generation,
         })
         .map(drop)
@@ -286,6 +355,19 @@ impl Planner<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether the member with this status lists another one at an earlier address. Each HSM announces its own, but if all
+/// have moved at once, none can tell another.
+pub fn has_moved(status: &StatusReply, other: &HsmDescription) -> bool {
+    status.member(&other.hsm_id).is_some_and(|it| {
+        status.hsm_id != other.hsm_id
+            && (it.address != other.address.to_string()
+                // Servers keep their ports, and a member that is being removed has none.
+                || (other.server.is_none()
+                    && other.leaving.is_none()
+                    && it.port_offset != u32::from(other.port_offset)))
+    })
 }
 
 /// The ids of the members that know none of the current voters. They were away while all others were replaced, so they

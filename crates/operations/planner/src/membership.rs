@@ -8,6 +8,7 @@ use strongroom_description::{
     ClusterDescription, GatewayKind, HsmDescription, ServerDescription, ServerLocation,
 };
 use strongroom_wire::admin::{MemberStatus, StatusReply};
+use strongroom_wire::cure;
 use strongroom_wire::message::ClusterPhase;
 use strongroom_wire::refusal::RefusalKind;
 
@@ -47,7 +48,8 @@ pub fn refresh(state: &Observation) -> Result<(ClusterDescription, RefreshOutcom
     }
     let problem = statuses
         .iter()
-        .find_map(|it| mismatches::unknown_servers(&found.hsms, it, &state.directory.option));
+        .find_map(|it| mismatches::unknown_servers(&found.hsms, it))
+        .map(|it| it.print(state.cure_context()));
     let outdated =
         |problem| RefreshOutcome::Outdated(RefusalReason::DirectoryOutdated.with(problem));
     Ok((found.clone(), problem.map_or(RefreshOutcome::Unconfirmed, outdated)))
@@ -92,14 +94,14 @@ pub fn rebuild(
         let names: Vec<_> = locations.iter().map(ToString::to_string).collect();
         return Err(RefusalReason::NoLeader.with(format_args!(
             "cannot rebuild {dir}: no majority of {names} responds as members of {cluster}. If its servers have other \
-             names now, run `strongroom init SERVER… --kit KIT{option}` with those. If they are lost, use `strongroom \
+             names now, run {init} with those. If they are lost, use `strongroom \
              restore`. A new cluster needs a new kit, and empty servers: if `init` was interrupted before any joined, stop \
              them and empty their --dir{failures}",
             failures = locations.iter().filter_map(|it| Some(format!("\n{}", absence(state, it)?))).collect::<String>(),
-            dir = state.directory.path,
+            dir = state.cure_context().dir,
             names = names.join(", "),
             cluster = description.cluster_id,
-            option = state.directory.option,
+            init = cure!(state, "init SERVER… --kit KIT"),
         )));
     };
     adopt_members(&mut description, members, locations);

@@ -1,74 +1,72 @@
-//! Differences between the directory's servers and the cluster's members that only the owner can resolve. `option` is
-//! ` --dir DIR`.
+//! Differences between the directory's servers and the cluster's members that only the owner can resolve.
 
 use strongroom_description::{
     ClusterDescription, GatewayKind, HsmDescription, PendingRemoval, ServerLocation,
 };
-use strongroom_escape::shell_quote;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::cure::{Advice, CureContext};
+use strongroom_wire::{advice, command, cure};
 
 use crate::{DirectoryState, Refusal, RefusalReason};
 
 /// Describes a server that the directory has and the cluster does not list, with the cure.
-pub fn unlisted_server(hsm: &HsmDescription, option: &str) -> String {
-    format!(
-        "the cluster no longer lists {name}. If another copy of this directory has removed it, run `strongroom leave \
-         {}{option}`",
-        shell_quote(&hsm.name()),
-        name = hsm.name(),
-    )
+pub fn unlisted_server(hsm: &HsmDescription) -> Advice {
+    let name = hsm.name();
+    advice![
+        format!(
+            "the cluster no longer lists {name}. If another copy of this directory has removed it, run "
+        ),
+        command!("leave {}", name),
+    ]
 }
 
 /// If this member has a leader and lists a server that the directory lacks: that problem, with the cure.
-pub fn unknown_servers(
-    hsms: &[HsmDescription],
-    status: &StatusReply,
-    option: &str,
-) -> Option<String> {
+pub fn unknown_servers(hsms: &[HsmDescription], status: &StatusReply) -> Option<Advice> {
     let named = || status.members.iter().filter(|member| !member.name.is_empty());
     let is_unknown = |member: &MemberStatus| hsms.iter().all(|hsm| hsm.hsm_id != member.hsm_id);
     if status.leader.is_empty() || status.cut_off_ms > 0 || !named().any(is_unknown) {
         return None;
     }
-    let location = |member| shell_quote(&ServerLocation::of_member(member).to_string());
-    Some(format!(
+    Some(advice![
         "this directory is out of date: too few of its servers are left to confirm the cluster's new ones. If these are \
-         your servers, run `strongroom init {}{option}`",
-        named().map(location).collect::<Vec<_>>().join(" "),
-    ))
+         your servers, run ",
+        command!("init").with_arguments(named().map(ServerLocation::of_member)),
+    ])
 }
 
 /// If this server waits to join a cluster whose `level` it does not support: that problem, with the cures.
-pub fn too_old(
-    hsm: &HsmDescription,
-    status: &StatusReply,
-    level: u32,
-    option: &str,
-) -> Option<String> {
+pub fn too_old(hsm: &HsmDescription, status: &StatusReply, level: u32) -> Option<Advice> {
     let is_too_old = status.state() == HsmState::Waiting && status.level_known < level;
-    let name = shell_quote(&hsm.location().filter(|_| is_too_old)?.to_string());
-    Some(format!(
-        "{name} runs version {}, which is too old for this cluster. Install version {} there, restart its service, and \
-         run `strongroom add {name}{option}`. Or give it up: `strongroom leave {name}{option}`",
-        status.release(),
-        env!("CARGO_PKG_VERSION"),
-    ))
+    let name = hsm.location().filter(|_| is_too_old)?;
+    Some(advice![
+        format!(
+            "{name} runs version {}, which is too old for this cluster. Install version {} there, restart its service, \
+             and run ",
+            status.release(),
+            env!("CARGO_PKG_VERSION"),
+        ),
+        command!("add {}", name),
+        ". Or give it up: ",
+        command!("leave {}", name),
+    ])
 }
 
 /// The cure for a directory that knows none of the cluster's servers.
-pub fn replaced_servers_cure(option: &str) -> String {
-    format!(
-        "If another copy of this directory has replaced its servers, run `strongroom init SERVER…{option}` with today's \
-         names. After a restore, use the restored cluster's directory"
-    )
+pub fn replaced_servers_cure() -> Advice {
+    advice![
+        "If another copy of this directory has replaced its servers, run ",
+        command!("init SERVER…"),
+        " with today's names. After a restore, use the restored cluster's directory",
+    ]
 }
 
 /// Describes a server that `init` or `restore` names and the cluster does not have, with the cures.
 pub fn not_a_member(directory: &DirectoryState, server: &ServerLocation) -> String {
     format!(
-        "{} is the directory of {}, which has no server {server}. `strongroom add {server}{}` adds it; a new cluster \
-         needs a new --dir",
-        directory.path, directory.description.cluster_id, directory.option
+        "{} is the directory of {}, which has no server {server}. {} adds it; a new cluster needs a new --dir",
+        directory.cures.dir,
+        directory.description.cluster_id,
+        cure!(directory.cures, "add {}", server)
     )
 }
 
@@ -85,10 +83,10 @@ pub fn missing_gateway(
 }
 
 /// For a repeated `--force`: checks that an HSM has left in that way. `leaving` is what the directory has noted.
-pub fn check_left_by_force(
+pub(crate) fn check_left_by_force(
     name: &str,
     leaving: Option<&PendingRemoval>,
-    option: &str,
+    context: &CureContext,
 ) -> Result<(), Refusal> {
     let problem = match leaving {
         None => "through another copy of this directory, so the cluster may have kept its key",
@@ -96,6 +94,7 @@ pub fn check_left_by_force(
         Some(_) => "with a receipt for its secrets, so the cluster has kept its key",
     };
     Err(RefusalReason::InvalidRequest.with(format_args!(
-        "{name} has left {problem}. For a new key, run `strongroom replace HSM --force{option}` on any member"
+        "{name} has left {problem}. For a new key, run {} on any member",
+        cure!(context, "replace HSM --force")
     )))
 }

@@ -1,4 +1,4 @@
-//! What the servers and the directory look like at one moment.
+//! What the HSMs, their servers and the directory look like at one moment.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,6 +7,8 @@ use strongroom_description::{
     ApplianceIdentity, ClusterDescription, HsmDescription, ServerInfo, ServerLocation,
 };
 use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::cure;
+use strongroom_wire::cure::CureContext;
 use strongroom_wire::ownership::UnfinishedCommand;
 use strongroom_wire::refusal::RefusalKind;
 
@@ -17,6 +19,8 @@ pub struct Observation {
     pub directory: DirectoryState,
     /// The directory's servers, and those that the planner has asked for.
     pub servers: Vec<ObservedServer>,
+    /// The directory's HSMs that have no server.
+    pub processes: Vec<ObservedProcess>,
     /// In `kit rotate`: no server accepts the new kit yet, so they were observed with the old one.
     pub obeys_former_kit: bool,
     /// The name or id of the HSM that the command removes by force. [`run`](crate::run) sets it.
@@ -32,10 +36,23 @@ pub struct DirectoryState {
     pub description: ClusterDescription,
     /// Whether there is such a file.
     pub is_stored: bool,
-    /// For messages.
-    pub path: String,
-    /// ` --dir DIR`, for the commands that messages name.
-    pub option: String,
+    /// Its path, and how its cluster is run.
+    pub cures: CureContext,
+}
+
+/// An HSM of a region, on this machine or on an enrolled host.
+#[derive(Clone, Debug)]
+pub struct ObservedProcess {
+    /// `hsm-…`.
+    pub hsm_id: String,
+    /// What it reports.
+    pub report: Result<HsmReport, UnavailableReason>,
+    /// Whether it is certain that it has no process.
+    pub has_exited: bool,
+    /// Whether this command has started it, or found its process running.
+    pub is_started: bool,
+    /// Whether an `upgrade` has begun its restart, and has not seen it serve again.
+    pub is_restarting: bool,
 }
 
 /// What answers at one location.
@@ -85,8 +102,6 @@ pub struct ClaimedServer {
 pub struct HsmReport {
     /// Its status.
     pub status: StatusReply,
-    /// Why it takes no part, with the cure.
-    pub impairment: Option<String>,
     /// Whether this kit has signed the cluster's certificate.
     pub has_kit_certificate: bool,
 }
@@ -140,6 +155,20 @@ impl Observation {
         &self.directory.description
     }
 
+    /// What the cures in messages are printed for.
+    pub fn cure_context(&self) -> &CureContext {
+        &self.directory.cures
+    }
+
+    pub(crate) fn process(&self, hsm: &HsmDescription) -> Option<&ObservedProcess> {
+        self.processes.iter().find(|it| it.hsm_id == hsm.hsm_id)
+    }
+
+    /// What an HSM reports, if it was observed and its own server answers.
+    fn answer(&self, hsm: &HsmDescription) -> Option<&Result<HsmReport, UnavailableReason>> {
+        self.server_of(hsm).map(|it| &it.hsm).or_else(|| Some(&self.process(hsm)?.report))
+    }
+
     /// `None` if this location was not observed.
     pub fn server(&self, location: &ServerLocation) -> Option<&ServerState> {
         self.servers.iter().find(|it| it.location == *location).map(|it| &it.state)
@@ -152,16 +181,16 @@ impl Observation {
 
     /// An HSM's status, if it responds.
     pub fn status(&self, hsm: &HsmDescription) -> Option<&StatusReply> {
-        self.server_of(hsm)?.status()
+        Some(&self.answer(hsm)?.as_ref().ok()?.status)
     }
 
     /// An HSM's report, or why there is none.
     pub fn report(&self, hsm: &HsmDescription) -> Result<&HsmReport, UnavailableReason> {
+        if let Some(answer) = self.answer(hsm) {
+            return answer.as_ref().map_err(Clone::clone);
+        }
         let (id, name) = (&hsm.hsm_id, hsm.whereabouts());
         let problem = match hsm.location().and_then(|it| self.server(it)) {
-            Some(ServerState::Claimed(server)) if server.hsm_id == *id => {
-                return server.hsm.as_ref().map_err(Clone::clone);
-            }
             Some(ServerState::Unreachable(problem) | ServerState::Refusing(_, problem)) => {
                 return Err(problem.clone());
             }
@@ -173,8 +202,8 @@ impl Observation {
                 format!("the server there is empty, so {id} is lost")
             }
             Some(ServerState::Empty { .. }) => format!(
-                "the server there is empty, so {id} is lost: run `strongroom replace {name}{}`",
-                self.directory.option
+                "the server there is empty, so {id} is lost: run {}",
+                cure!(self, "replace {}", name)
             ),
             None => "it is no server".to_owned(),
         };
@@ -184,15 +213,24 @@ impl Observation {
     /// The reports of the directory's HSMs that respond as members.
     pub fn members(&self) -> impl Iterator<Item = &HsmReport> + Clone {
         let reports =
-            self.description().hsms.iter().filter_map(|hsm| self.server_of(hsm)?.hsm.as_ref().ok());
+            self.description().hsms.iter().filter_map(|hsm| self.answer(hsm)?.as_ref().ok());
         reports.filter(|it| is_member(&it.status))
     }
 
     /// The leader's report, else that of a member that knows the leader. A suspect's comes last, or it could veto its
     /// own removal.
     pub fn leader(&self) -> Option<&HsmReport> {
-        let connected =
-            self.members().filter(|it| !it.status.leader.is_empty() && it.status.cut_off_ms == 0);
+        self.best_informed(|_| true)
+    }
+
+    /// The same among some members. A witness won't do: it has none of the state.
+    pub(crate) fn best_informed(
+        &self,
+        is_such: impl Fn(&StatusReply) -> bool,
+    ) -> Option<&HsmReport> {
+        let is_connected =
+            |it: &StatusReply| !it.witness && !it.leader.is_empty() && it.cut_off_ms == 0;
+        let connected = self.members().filter(|it| is_connected(&it.status) && is_such(&it.status));
         connected.max_by_key(|HsmReport { status, .. }| {
             (
                 !self.is_suspect(&status.hsm_id),

@@ -7,21 +7,23 @@
 use std::time::Duration;
 
 use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
+use strongroom_wire::cure;
+use strongroom_wire::cure::{CureContext, DeploymentMode, Procedure};
 
 use crate::refusal::refuse;
 use crate::{
-    Command, FailureKind, History, HsmReport, Observation, Refusal, RefusalReason, Request,
-    ServerState, Step, StepEffect,
+    ClusterRequest, Command, FailureKind, History, HsmReport, MemberStep, MemberTarget,
+    Observation, Refusal, RefusalReason, Request, ServerState, Step, StepEffect,
 };
 
 /// The time for a cluster to find a leader, or a member to become ready.
-pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+pub const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for an election, if nothing else can come: the other HSMs don't run, or wait for a person.
-pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
+pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for the servers to report what a step has done.
 pub(crate) const EFFECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before a failed step is repeated.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) const ATTEMPTS_MAX: usize = 4;
 
 /// What a command does next.
@@ -54,6 +56,10 @@ pub enum Condition {
     Ready,
     /// The cluster can do without a member.
     Dispensable,
+    /// The removals of the members before this one have had their time.
+    RemovalTurn,
+    /// The cluster no longer lists a member.
+    Unlisted,
     /// No change of the voters is in progress.
     StableVoters,
     /// The servers accept the new kit.
@@ -76,17 +82,24 @@ pub fn plan(request: &Request, observation: &Observation, history: &History) -> 
     if history.refusal.is_none()
         && let Err(decision) = planner.check_claimed_servers()
     {
-        return planner.complete_cures(decision);
+        return decision;
     }
     let needs = match (&history.refusal, &request.command) {
+        (Some(refusal), Command::Upgrade { .. } | Command::ResumeRestarts) => {
+            Err(refusal.clone().into())
+        }
         (Some(refusal), _) => planner.withdraw(refusal),
         (None, Command::Init(setup)) => planner.init(setup),
         (None, Command::Restore(setup)) => planner.restore(setup),
         (None, Command::Add(locations)) => planner.add(locations),
         (None, Command::Replace { old, new, force }) => planner.replace(old, new.as_ref(), *force),
+        (None, Command::ReplaceInRegion { old, successor, force }) => {
+            planner.replace_in_region(old, successor, *force)
+        }
         (None, Command::Leave { hsm, force }) => planner.leave(hsm, *force),
         (None, Command::Renew(reclaim)) => planner.renew(*reclaim),
         (None, Command::Upgrade { restart, raise }) => planner.upgrade(*restart, *raise),
+        (None, Command::ResumeRestarts) => planner.resume_restarts(),
         (None, Command::RotateKit { file, is_saved }) => planner.rotate_kit(file, *is_saved),
         (None, Command::FinishRotation) => planner.finish_rotation(),
         (None, Command::SetAppliances(names)) => planner.set_appliances(names),
@@ -100,7 +113,7 @@ pub fn plan(request: &Request, observation: &Observation, history: &History) -> 
         _ => Ok(()),
     });
     let needs = needs.and_then(|()| planner.apply_repeated_settings());
-    needs.err().map_or(Decision::Done, |it| planner.complete_cures(it))
+    needs.err().unwrap_or(Decision::Done)
 }
 
 /// `Ok` if a need is met, else the decision that comes first.
@@ -123,9 +136,18 @@ impl<'a> Planner<'a> {
         &self.history.initial
     }
 
-    /// ` --dir DIR`.
-    pub(crate) fn option(&self) -> &'a str {
-        &self.state.directory.option
+    /// What the cures in messages are printed for.
+    pub(crate) fn cure_context(&self) -> &'a CureContext {
+        self.state.cure_context()
+    }
+
+    pub(crate) fn mode(&self) -> DeploymentMode {
+        self.cure_context().mode.unwrap_or(DeploymentMode::Servers)
+    }
+
+    /// Whether the HSMs have no servers.
+    pub(crate) fn is_region(&self) -> bool {
+        self.mode() != DeploymentMode::Servers
     }
 
     /// The HSMs that are not marked to leave.
@@ -161,21 +183,31 @@ impl<'a> Planner<'a> {
         }
         let (hsms, count) = (&self.description().hsms, self.state.members().count());
         let down = hsms.iter().filter(|hsm| self.state.status(hsm).is_none()).count();
+        // A majority that was lost during the command is unlikely to come back by itself.
+        let is_lost =
+            down * 2 > hsms.len() || (down * 2 == hsms.len() && self.history.has_seen_leader);
         if count > 0 {
-            self.wait(
-                Condition::Leader,
-                if down * 2 > hsms.len() { ELECTION_TIMEOUT } else { LEADER_TIMEOUT },
-            )?;
+            self.wait(Condition::Leader, if is_lost { ELECTION_TIMEOUT } else { LEADER_TIMEOUT })?;
         }
         refuse!(
             NoLeader,
-            "no majority: of {} HSMs, {count} respond as members, and none of them knows a leader. Start the stopped \
-             servers, and check that they reach one another on port 2225. If they are lost for ever, `strongroom \
-             recover{}` continues without them{}",
+            "no majority: of {} HSMs, {count} respond as members, and none of them knows a leader. {}{}",
             hsms.len(),
-            self.option(),
+            Procedure::RegainMajority.print(self.cure_context()),
             self.state.failure_lines(hsms)
         )
+    }
+
+    /// A step that sends the cluster a request through its leader.
+    pub(crate) fn through_leader(&self, request: ClusterRequest) -> Need<Step> {
+        Ok(self.through(self.leader()?, request))
+    }
+
+    pub(crate) fn through(&self, member: &HsmReport, request: ClusterRequest) -> Step {
+        let hsm_id = member.status.hsm_id.clone();
+        let place = self.description().hsm(&hsm_id).map(HsmDescription::whereabouts);
+        let via = MemberTarget { hsm_id, place: place.unwrap_or_default() };
+        Step::Member(MemberStep::Request { via, request })
     }
 
     /// Waits. It returns `Ok` once this wait has timed out.
@@ -212,11 +244,7 @@ impl<'a> Planner<'a> {
         self.once(step.clone())?;
         let attempts = self.history.attempts(&step);
         if attempts.len() >= ATTEMPTS_MAX {
-            refuse!(
-                Stalled,
-                "this step has had no effect: {step}. See `strongroom status{}`",
-                self.option()
-            );
+            refuse!(Stalled, "this step has had no effect: {step}. See {}", cure!(self, "status"));
         }
         if attempts.last().map(|at| at + 1) == Some(self.history.steps.len()) {
             self.wait(Condition::Effect, EFFECT_TIMEOUT)?;
@@ -229,6 +257,21 @@ impl<'a> Planner<'a> {
         Ok(self.attempt(step)?.map_err(|(_, refusal)| refusal)?)
     }
 
+    /// The same for a step that is repeated for so long while it fails in this way.
+    pub(crate) fn persist(
+        &self,
+        step: Step,
+        (kind, timeout): (FailureKind, Duration),
+    ) -> Need<Result<StepEffect, (FailureKind, Refusal)>> {
+        let outcome = self.attempt(step.clone())?;
+        let may_pass = outcome.as_ref().is_err_and(|(it, _)| *it == kind);
+        if may_pass && self.history.time_spent_on(&step) < timeout {
+            self.wait(Condition::Retry, RETRY_PAUSE)?;
+            return Err(Decision::Run(step));
+        }
+        Ok(outcome)
+    }
+
     /// The same for a step whose failure the caller handles. A passing failure is retried first.
     pub(crate) fn attempt(&self, step: Step) -> Need<Result<StepEffect, (FailureKind, Refusal)>> {
         let attempts = self.history.attempts(&step);
@@ -237,9 +280,13 @@ impl<'a> Planner<'a> {
             Ok(effect) => return Ok(Ok(*effect)),
             Err(failure) => failure,
         };
+        let is_alike = |at: &&usize| {
+            self.history.steps[**at].1.as_ref().is_err_and(|it| it.kind == failure.kind)
+        };
         let reason = match failure.kind {
             FailureKind::Connection | FailureKind::Conflict
-                if step.may_be_retried() && attempts.len() < ATTEMPTS_MAX =>
+                if step.may_be_retried()
+                    && attempts.iter().filter(is_alike).count() < ATTEMPTS_MAX =>
             {
                 self.wait(Condition::Retry, RETRY_PAUSE)?;
                 return Err(Decision::Run(step));

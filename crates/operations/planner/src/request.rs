@@ -17,6 +17,13 @@ pub struct Request {
     pub has_settings: bool,
 }
 
+impl From<Command> for Request {
+    /// Without the kit, and without options for appliances.
+    fn from(command: Command) -> Self {
+        Self { command, has_kit: false, appliances: None, has_settings: false }
+    }
+}
+
 /// The commands that are planned.
 #[derive(Clone, Debug)]
 pub enum Command {
@@ -35,6 +42,15 @@ pub enum Command {
         /// The cluster takes no receipt from the old one, and gets a new key.
         force: bool,
     },
+    /// `replace` in a region: the successor runs at the same address.
+    ReplaceInRegion {
+        /// The HSM's id.
+        old: String,
+        /// The id of the new one.
+        successor: String,
+        /// As for [`Command::Replace`].
+        force: bool,
+    },
     /// `leave`.
     Leave {
         /// A server's name, or its HSM's id.
@@ -51,6 +67,8 @@ pub enum Command {
         /// Whether the log then uses the new version's features.
         raise: bool,
     },
+    /// Before a region's `upgrade`: starts the HSMs that an interrupted one has stopped.
+    ResumeRestarts,
     /// `kit rotate`.
     RotateKit {
         /// The new kit's file, for messages.
@@ -62,7 +80,7 @@ pub enum Command {
     FinishRotation,
     /// `appliance set`, for the servers with these names or HSMs, or for all.
     SetAppliances(Vec<String>),
-    /// After `recover`: makes the cluster match the directory.
+    /// Makes the cluster match the directory: `up`, a control plane's task, and the end of `recover`.
     Reconcile,
     /// After `credential revoke`: gives the gateways their present password.
     UpdateGateways,
@@ -73,6 +91,7 @@ impl Command {
     pub(crate) fn suspect(&self) -> Option<String> {
         match self {
             Self::Replace { old: name, force: true, .. }
+            | Self::ReplaceInRegion { old: name, force: true, .. }
             | Self::Leave { hsm: name, force: true } => Some(name.clone()),
             _ => None,
         }

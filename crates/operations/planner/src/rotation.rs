@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use strongroom_description::GatewayKind;
 use strongroom_vault::level::{HAS_OWNERSHIP, OWNER_RESETS_GATEWAY_USERS};
+use strongroom_wire::cure;
 use strongroom_wire::ownership::{CommandKind, Ownership};
 use strongroom_wire::refusal::RefusalKind;
 
@@ -58,8 +59,8 @@ impl Planner<'_> {
         if leader.level < HAS_OWNERSHIP {
             refuse!(
                 VersionTooOld,
-                "this needs version 0.4.0 on all servers, and its log format: run `strongroom upgrade --raise{}` first",
-                self.option()
+                "this needs version 0.4.0 on all servers, and its log format: run {} first",
+                cure!(self, "upgrade --raise")
             );
         }
         Ok(leader.ownership.clone().unwrap_or_default())
@@ -71,10 +72,10 @@ impl Planner<'_> {
         if let Some(hsm) = self.staying().find(|hsm| !has_joined(hsm)) {
             refuse!(
                 JoinUnfinished,
-                "{name} is yet to join, and would stay under the old kit. First run `strongroom add {name}{option}`, or give \
-                 it up: `strongroom leave {name} --force{option}`",
-                name = hsm.whereabouts(),
-                option = self.option()
+                "{name} is yet to join, and would stay under the old kit. First run {}, or give it up: {}",
+                cure!(self, "add {}", hsm.whereabouts()),
+                cure!(self, "leave {} --force", hsm.whereabouts()),
+                name = hsm.whereabouts()
             );
         }
         let failures = self.state.failure_lines(&self.description().hsms);
@@ -90,10 +91,10 @@ impl Planner<'_> {
             );
         }
         if is_pending {
-            let option = self.option();
             refuse!(
                 RotationPending,
-                "the last rotation is not finished: run `strongroom kit rotate --finish{option}` first"
+                "the last rotation is not finished: run {} first",
+                cure!(self, "kit rotate --finish")
             );
         }
         self.sign_key()?;
@@ -125,8 +126,8 @@ impl Planner<'_> {
         if ownership.rotation.is_none() {
             refuse!(
                 NoRotation,
-                "no rotation has begun: run `strongroom kit rotate --out FILE{}` first",
-                self.option()
+                "no rotation has begun: run {} first",
+                cure!(self, "kit rotate --out FILE")
             );
         }
         self.sign_key()?;
@@ -141,6 +142,7 @@ impl Planner<'_> {
                     "the rotation is not finished, because this directory has got the new files only now: hand them out first"
                 );
             }
+            self.once(Step::Rotation(RotationStep::ListAccess))?;
             self.once(Step::Rotation(RotationStep::ConfirmClients))?;
             self.record(self.description(), &records::of_finish_rotation())?;
             return self.run(Step::Rotation(RotationStep::EndFormerIdentity));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use strongroom_description::ServerLocation;
 
+use crate::planner::Planner;
 use crate::{
     Decision, FailureKind, History, Observation, Refusal, Request, Step, StepEffect, StepFailure,
     plan,
@@ -28,8 +29,11 @@ pub trait Executor {
     /// The kind of a step's error.
     fn kind_of(error: &Self::Error) -> FailureKind;
 
-    /// Waits a moment. Returns the time since any fixed point.
-    fn pause(&mut self) -> Duration;
+    /// Waits a moment.
+    fn pause(&mut self);
+
+    /// The time since any fixed point.
+    fn elapsed(&self) -> Duration;
 }
 
 /// Why [`run`] has ended early.
@@ -47,14 +51,16 @@ pub fn run<E: Executor>(executor: &mut E, request: &Request) -> Result<(), Comma
     let (mut errors, mut waits) = (BTreeMap::new(), BTreeMap::new());
     let mut current = None;
     loop {
-        let observation = match current.take() {
+        let mut observation = match current.take() {
             Some(observation) => observation,
             None => Observation {
                 suspect: request.command.suspect(),
                 ..executor.observe(&named).map_err(CommandError::Failed)?
             },
         };
-        history.observe(&observation);
+        history.observe(&observation, executor.elapsed());
+        observation.directory.cures =
+            Planner { request, state: &observation, history: &history }.with_appliance_cures();
         match plan(request, &observation, &history) {
             Decision::Done => return Ok(()),
             Decision::Observe(locations) => named.extend(locations),
@@ -70,7 +76,8 @@ pub fn run<E: Executor>(executor: &mut E, request: &Request) -> Result<(), Comma
                 waits.clear();
             }
             Decision::Wait(condition, timeout) => {
-                let now = executor.pause();
+                executor.pause();
+                let now = executor.elapsed();
                 if now - *waits.entry(condition).or_insert(now) >= timeout {
                     history.time_out(condition);
                 }

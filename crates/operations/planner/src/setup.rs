@@ -3,6 +3,8 @@
 use strongroom_description::{HsmDescription, ServerLocation};
 use strongroom_escape as escape;
 use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::cure;
+use strongroom_wire::cure::Cure;
 use strongroom_wire::message::ClusterPhase;
 use strongroom_wire::ownership::{CommandKind, UnfinishedCommand};
 
@@ -107,9 +109,8 @@ impl Planner<'_> {
         if let Some(record) = records.find(|it| it.text.split(' ').any(is_missing)) {
             refuse!(
                 InvalidRequest,
-                "the interrupted command had more options. To finish it, run `strongroom {}{}` with the kit",
-                escape::line(&record.text),
-                self.option()
+                "the interrupted command had more options. To finish it, run {} with the kit",
+                Cure::from_words(&escape::line(&record.text)).print(self.cure_context())
             );
         }
         Ok(())
@@ -147,7 +148,7 @@ impl Planner<'_> {
                 ServerUnavailable,
                 "{} is the directory of a cluster that has lost servers. To restore onto empty ones, give a new --dir and \
                  --kit",
-                self.state.directory.path
+                self.cure_context().dir
             );
         }
         let is_waiting = |hsm: &&HsmDescription| {
@@ -241,10 +242,10 @@ impl Planner<'_> {
                 }
                 ServerState::Claimed(server) => refuse!(
                     ServerInUse,
-                    "{location} already runs {} under this recovery kit. If a restore was interrupted there, `strongroom \
-                     init SERVER… --kit KIT{}` finishes it. If nobody needs its keys, stop the server and empty its --dir",
+                    "{location} already runs {} under this recovery kit. If a restore was interrupted there, {} finishes \
+                     it. If nobody needs its keys, stop the server and empty its --dir",
                     server.hsm_id,
-                    self.option()
+                    cure!(self, "init SERVER… --kit KIT")
                 ),
             };
             if let Ok(twin) = description.hsm(hsm_id) {

@@ -1,4 +1,4 @@
-//! The steps of the owner's commands. Each is safe to repeat, and a command may be killed in or after any of them.
+//! The steps of the commands. Each is safe to repeat, and a command may be killed in or after any of them.
 //!
 //! Their text is what `--dry-run` prints.
 
@@ -9,7 +9,7 @@ use strongroom_description::{
 };
 use strongroom_wire::ownership::UnfinishedCommand;
 
-use crate::{ApplianceStep, ReclaimRequest};
+use crate::{ApplianceStep, ClusterRequest, MemberStep, MemberTarget, ReclaimRequest};
 
 /// One action of an [`Executor`](crate::Executor). An HSM is given as the description has it.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,26 +33,20 @@ pub enum Step {
     CheckSeal(Target),
     /// Erase a server whose HSM the directory does not have. Without `force`, only if that has no keys.
     EraseUnknown { target: Target, force: bool },
-    /// Start these HSMs. Failures show in the next observation.
-    Start(Vec<Target>),
+    /// Start these HSMs, unless they run. Failures show in the next observation.
+    Start(Vec<MemberTarget>),
     /// Sign a new cluster's first key.
-    Initialise(Target),
-    /// Have the cluster admit a waiting HSM.
-    Admit(Target),
-    /// Tell a member that was away who the others are now.
-    Reintroduce(Target),
-    /// Tell these members where the others have moved.
-    UpdateAddresses(Vec<Target>),
-    /// Say that these members have the cluster's state.
-    ConfirmReady(Vec<Target>),
-    /// Archive the audit log of an HSM that is marked to leave, and have the cluster remove it.
-    Remove(Target),
-    /// Erase its server afterwards, if that responds.
-    EraseRemoved(Target),
+    Initialise(MemberTarget),
+    /// Something that is the same wherever the HSMs run.
+    Member(MemberStep),
+    /// Save the audit log of an HSM that is about to leave. The final round gets the records that came during the first.
+    ArchiveAudit { hsm: MemberTarget, is_final: bool },
+    /// Give a region of `up` its first users.
+    CreateRegionUsers,
     /// Sign the cluster's key of this generation.
     SignKey { generation: u64 },
     /// Write `client.json` for these servers and this key.
-    WriteClientConfig { servers: Vec<Target>, generation: u64 },
+    WriteClientConfig { servers: Vec<MemberTarget>, generation: u64 },
     /// Write the kit's certificates, and the directory's own if they are missing or invalid, or with `renew` anyway.
     WriteCertificates { renew: bool },
     /// Tell the cluster who holds the kit.
@@ -167,12 +161,14 @@ pub enum RotationStep {
 pub enum UpgradeStep {
     /// Take or renew the servers' locks against another upgrade, after so many restarts.
     Lock { restarts: usize },
-    /// Restart a server with the program that is installed there.
-    Restart(Target),
-    /// Wait for the gateways, and say that this server is back from the version that it `was`.
-    ConfirmRestart { target: Target, was: String },
-    /// Report the log's level, and with `raise` raise it to the highest that all HSMs know.
-    SetLevel { raise: bool },
+    /// Check that the seal of a region's HSM would open at a start.
+    CheckSeal(MemberTarget),
+    /// Restart an HSM, or its server, with the program that is installed there.
+    Restart(MemberTarget),
+    /// Start a region's HSM whose restart was interrupted.
+    Resume(MemberTarget),
+    /// Wait for the gateways, and say that this HSM is back from the version that it `was`.
+    ConfirmRestart { target: MemberTarget, was: String },
 }
 
 impl Target {
@@ -200,6 +196,7 @@ impl Step {
         !matches!(
             self,
             Self::VerifyToken { .. }
+                | Self::Start(_)
                 | Self::Setup(SetupStep::Restore(_) | SetupStep::CheckBackup)
                 | Self::Rotation(RotationStep::Commit)
                 | Self::Upgrade(UpgradeStep::Restart(_))
@@ -209,6 +206,19 @@ impl Step {
                         | ApplianceStep::Restart(_)
                 )
         )
+    }
+
+    /// What it asks of the cluster.
+    pub fn request(&self) -> Option<&ClusterRequest> {
+        match self {
+            Self::Member(MemberStep::Request { request, .. }) => Some(request),
+            _ => None,
+        }
+    }
+
+    /// Whether both are attempts at the same, perhaps through different members.
+    pub(crate) fn repeats(&self, other: &Self) -> bool {
+        self == other || (self.request().is_some() && self.request() == other.request())
     }
 
     /// The server that it claims.
@@ -228,7 +238,7 @@ impl fmt::Display for Target {
     }
 }
 
-fn list(targets: &[Target]) -> String {
+pub(crate) fn list(targets: &[MemberTarget]) -> String {
     targets.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
@@ -247,7 +257,7 @@ impl fmt::Display for Step {
                 write!(f, "give the server of {} the name {}", target.hsm_id, target.location.name)
             }
             Self::CheckSeal(target) => write!(f, "check that {target} can seal a new HSM"),
-            Self::EraseUnknown { target, force: true } | Self::EraseRemoved(target) => {
+            Self::EraseUnknown { target, force: true } => {
                 write!(f, "ERASE {target}, if {} still answers there", target.hsm_id)
             }
             Self::EraseUnknown { target, .. } => {
@@ -255,14 +265,13 @@ impl fmt::Display for Step {
             }
             Self::Start(targets) => write!(f, "start the HSM of {}", list(targets)),
             Self::Initialise(target) => write!(f, "begin a cluster on {target}, and sign its key"),
-            Self::Admit(target) => write!(f, "admit {target}, which then gets all keys"),
-            Self::Reintroduce(target) => write!(f, "send {target} the current member list"),
-            Self::UpdateAddresses(_) => f.write_str("tell the members the new addresses"),
-            Self::ConfirmReady(targets) => {
-                write!(f, "wait for the cluster's state on {}", list(targets))
+            Self::Member(step) => step.fmt(f),
+            Self::ArchiveAudit { hsm, is_final: false } => {
+                write!(f, "archive the audit log of {hsm}")
             }
-            Self::Remove(target) => {
-                write!(f, "REMOVE {} on {target} from the cluster", target.hsm_id)
+            Self::ArchiveAudit { hsm, .. } => write!(f, "archive the last records of {hsm}"),
+            Self::CreateRegionUsers => {
+                f.write_str("create admin and crypto_user, unless they exist")
             }
             Self::SignKey { .. } => f.write_str("sign the cluster's new key"),
             Self::WriteClientConfig { servers, .. } => {
@@ -357,12 +366,10 @@ impl fmt::Display for UpgradeStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lock { .. } => f.write_str("lock the servers against another upgrade"),
+            Self::CheckSeal(target) => write!(f, "check that the seal of {target} opens"),
             Self::Restart(target) => write!(f, "restart {target}"),
+            Self::Resume(target) => write!(f, "start {target} again"),
             Self::ConfirmRestart { target, .. } => write!(f, "wait until {target} serves again"),
-            Self::SetLevel { raise: true } => {
-                f.write_str("RAISE the log to the highest level that all HSMs know")
-            }
-            Self::SetLevel { raise: false } => f.write_str("report the log's level"),
         }
     }
 }

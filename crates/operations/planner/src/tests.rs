@@ -35,8 +35,11 @@ impl Executor for Model {
         FailureKind::Other
     }
 
-    fn pause(&mut self) -> Duration {
+    fn pause(&mut self) {
         self.waited += Duration::from_secs(60);
+    }
+
+    fn elapsed(&self) -> Duration {
         self.waited
     }
 }
@@ -55,6 +58,14 @@ fn replace(old: &str, new: &str) -> Command {
 
 fn leave(name: &str) -> Command {
     Command::Leave { hsm: name.to_owned(), force: false }
+}
+
+fn is_admission(step: &Step) -> bool {
+    matches!(step.request(), Some(ClusterRequest::Admit { .. }))
+}
+
+fn is_removal(step: &Step) -> bool {
+    matches!(step.request(), Some(ClusterRequest::Remove { .. }))
 }
 
 fn rotate() -> Command {
@@ -150,8 +161,8 @@ fn healthy_server_leaves_after_its_successor_joins_and_a_lost_one_before() {
             model.switch_off("c");
         }
         assert_eq!(model.run(replace("c", "d")), None);
-        let removal = model.position(|it| matches!(it, Step::Remove(_))).unwrap();
-        assert_eq!(removal < model.position(|it| matches!(it, Step::Admit(_))).unwrap(), is_lost);
+        let removal = model.position(is_removal).unwrap();
+        assert_eq!(removal < model.position(is_admission).unwrap(), is_lost);
         assert_eq!(model.position(|it| matches!(it, Step::SignKey { .. })).is_some(), is_lost);
         assert_eq!((model.members().as_str(), model.state.unfinished()), ("a b d", &[][..]));
     }
@@ -229,7 +240,7 @@ fn rotation_commits_only_after_the_list_is_accepted_and_the_kit_is_saved() {
 
 #[test]
 fn rotation_is_refused_while_a_server_is_yet_to_join() {
-    let mut model = Model { failing: |it| matches!(it, Step::Admit(_)), ..Model::cluster("a b c") };
+    let mut model = Model { failing: is_admission, ..Model::cluster("a b c") };
     assert_eq!(model.run(Command::Add(locations("d"))), Some(RefusalReason::StepFailed));
     model.state.obeys_former_kit = true;
     assert_eq!((model.run(rotate()), model.steps.len()), (Some(RefusalReason::JoinUnfinished), 0));
@@ -237,7 +248,7 @@ fn rotation_is_refused_while_a_server_is_yet_to_join() {
 
 #[test]
 fn rebuilt_directory_finishes_a_restore_only_with_its_options() {
-    let mut model = Model { failing: |it| matches!(it, Step::Admit(_)), ..Model::empty() };
+    let mut model = Model { failing: is_admission, ..Model::empty() };
     assert_eq!(
         model.run(Command::Restore(SetupRequest { pin: true, ..setup("a b c") })),
         Some(RefusalReason::StepFailed)
@@ -252,10 +263,23 @@ fn rebuilt_directory_finishes_a_restore_only_with_its_options() {
 
 #[test]
 fn replacement_that_is_given_up_leaves_no_record() {
-    let mut model = Model { failing: |it| matches!(it, Step::Admit(_)), ..Model::cluster("a b c") };
+    let mut model = Model { failing: is_admission, ..Model::cluster("a b c") };
     assert_eq!(model.run(replace("a", "d")), Some(RefusalReason::StepFailed));
     assert_eq!(model.run(Command::Leave { hsm: "d".to_owned(), force: true }), None);
     assert_eq!((model.members().as_str(), model.state.unfinished()), ("a b c", &[][..]));
+}
+
+#[test]
+fn add_ends_a_replacement_that_has_not_marked_the_old_server() {
+    let mut model = Model {
+        failing: |it| matches!(it, Step::WriteClientConfig { .. }),
+        ..Model::cluster("a b c")
+    };
+    assert_eq!(model.run(replace("a", "d")), Some(RefusalReason::StepFailed));
+    assert_eq!((model.members().as_str(), model.state.unfinished().len()), ("a b c d", 1));
+    model.failing = |_| false;
+    assert_eq!(model.run(Command::Add(locations("d"))), None);
+    assert_eq!((model.members().as_str(), model.state.unfinished()), ("a b c d", &[][..]));
 }
 
 #[test]
@@ -280,7 +304,7 @@ fn suspect_cannot_veto_its_removal() {
 fn server_that_only_a_record_names_proves_a_token() {
     let mut model = Model::cluster("a b c");
     let before = model.state.directory.clone();
-    model.failing = |it| matches!(it, Step::Admit(_));
+    model.failing = is_admission;
     assert_eq!(model.run(Command::Add(locations("d"))), Some(RefusalReason::StepFailed));
     model.state.directory = before;
     model.failing = |_| false;
@@ -314,12 +338,53 @@ fn lost_majority_keeps_an_earlier_commands_mark() {
 }
 
 #[test]
+fn forced_removal_fails_if_the_newer_key_may_be_from_an_earlier_removal() {
+    let forced = |name: &str| Command::Leave { hsm: name.to_owned(), force: true };
+    let mut model = Model { failing: is_removal, ..Model::cluster("a b c d") };
+    let unmarked = model.state.directory.description.clone();
+    model.steps_left = 1000;
+    // Without the kit, as below level 4, the cluster has no record of the command.
+    run(&mut model, &forced("c").into()).unwrap_err();
+    model.failing = |_| false;
+    let marked = std::mem::replace(&mut model.state.directory.description, unmarked);
+    assert_eq!((model.run(forced("d")), model.run(leave("c"))), (None, None));
+
+    model.state.directory.description = marked;
+    assert_eq!(model.run(forced("c")), Some(RefusalReason::InvalidRequest));
+}
+
+#[test]
+fn clean_removal_archives_before_and_after_the_clients_have_gone() {
+    let mut model = Model::cluster("a b c");
+    assert_eq!(model.run(leave("c")), None);
+    let order = [
+        model.position(|it| matches!(it, Step::ArchiveAudit { is_final: false, .. })),
+        model.position(|it| matches!(it, Step::Member(MemberStep::PrepareLeave(_)))),
+        model.position(|it| matches!(it, Step::ArchiveAudit { is_final: true, .. })),
+        model.position(is_removal),
+        model.position(|it| matches!(it, Step::Member(MemberStep::Erase(_)))),
+    ];
+    assert!(order[0].is_some() && order.is_sorted(), "{order:?}");
+}
+
+#[test]
+fn failed_archive_stops_only_a_clean_removal() {
+    let mut model = Model::cluster("a b c");
+    model.failing = |it| matches!(it, Step::ArchiveAudit { .. });
+    assert_eq!(
+        (model.run(leave("c")), model.members().as_str()),
+        (Some(RefusalReason::RemovalRefused), "a b c")
+    );
+    assert_eq!(model.run(Command::Leave { hsm: "c".to_owned(), force: true }), None);
+}
+
+#[test]
 fn forced_removal_fails_if_another_directory_has_taken_a_receipt() {
     let forced = || Command::Leave { hsm: "c".to_owned(), force: true };
     let mut model = Model::cluster("a b c");
     let unmarked = model.state.directory.description.clone();
     // Without the kit, as below level 4, the cluster has no record of the command.
-    model.failing = |step| matches!(step, Step::Remove(_));
+    model.failing = is_removal;
     model.steps_left = 1000;
     run(
         &mut model,
@@ -406,15 +471,16 @@ fn upgrade_of_the_last_appliance_drops_its_image() {
 fn cures_for_appliances_have_their_options() {
     let mut model = Model { appliances: with_image("1"), ..Model::cluster("a") };
     assert_eq!(model.run(Command::Add(locations("b"))), None);
-    let cluster = (model.state.description(), model.state.appliance_rules());
-    let message = "`strongroom replace a`, `strongroom replace b --force`, `strongroom add c` or `strongroom add`";
-    let count = |message: &str, is_required| {
-        crate::with_appliance_options(message, cluster, is_required)
-            .matches("--machine HASH`")
-            .count()
-    };
-    assert_eq!([count(message, false), count(message, true)], [1, 3]);
-    assert_eq!(count("`strongroom add c --appliance IMAGE --machine HASH`", true), 1);
+    for (name, is_appliance) in [("a", false), ("b", true)] {
+        let mut model = Model { state: model.state.clone(), ..Model::empty() };
+        let server = model.state.servers.iter_mut().find(|it| it.location.name == name).unwrap();
+        server.state =
+            ServerState::Empty { address: [10, 0, 0, 9].into(), new_hsm_id: String::new() };
+        model.run(Command::Reconcile);
+        let has_cure = |it: &Step| it.to_string().contains(&format!("replace {name} --appliance"));
+        assert!(model.steps.iter().any(|it| it.to_string().contains("is lost: run")));
+        assert_eq!(model.steps.iter().any(has_cure), is_appliance);
+    }
 }
 
 #[test]

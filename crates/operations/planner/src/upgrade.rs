@@ -1,16 +1,19 @@
-//! `upgrade`: restarts each server when all others are well; the leader last, so that it hands over once.
+//! `upgrade`: restarts each HSM when all others are well; the leader last, so that it hands over once.
 
 use std::time::Duration;
 
 use strongroom_description::HsmDescription;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::cure;
 use strongroom_wire::message::MemberRole;
 
-use crate::planner::{MapRefusal as _, Need, Planner};
+use crate::planner::{MapRefusal as _, Need, Planner, RETRY_PAUSE};
 use crate::refusal::refuse;
-use crate::{Condition, Step, Target, UpgradeStep};
+use crate::{
+    ClusterRequest, Condition, Decision, MemberStep, MemberTarget, RefusalReason, Step, UpgradeStep,
+};
 
-/// The time for the leader to hear its members.
+/// The time for the leader to hear its members, and their new software's level.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A member that the leader has not heard for this long is not counted on.
 const SILENCE_MS_MAX: u64 = 2_000;
@@ -20,37 +23,104 @@ impl Planner<'_> {
         if restart {
             self.restart_all()?;
         }
-        self.once(Step::Upgrade(UpgradeStep::SetLevel { raise }))?;
+        if !self.history.has_done(|it| matches!(it, Step::Member(MemberStep::ReportLevel { .. }))) {
+            self.set_level(raise)?;
+        }
         let mut gateways = self
             .staying()
             .filter_map(|hsm| self.state.server_of(hsm))
             .flat_map(|it| &it.info.gateways);
         if raise && gateways.any(|it| !it.has_key) {
-            let cure = format!(
-                "`strongroom renew{}` gives them keys, which nobody can lock out",
-                self.option()
-            );
+            let cure =
+                format!("{} gives them keys, which nobody can lock out", cure!(self, "renew"));
             self.report("gateways", format_args!("the gateways still log in by password: {cure}"))?;
         }
         Ok(())
     }
 
+    fn set_level(&self, raise: bool) -> Need {
+        let mut statuses = Vec::new();
+        for hsm in self.staying().filter(|hsm| !hsm.witness) {
+            match self.state.report(hsm) {
+                Ok(report) => statuses.push((hsm.name(), &report.status)),
+                Err(problem) => refuse!(StepFailed, "{problem}"),
+            }
+        }
+        let level = statuses.iter().map(|(_, it)| it.level).max().unwrap_or_default();
+        let known = statuses.iter().map(|(_, it)| it.level_known).min().unwrap_or_default();
+        if raise && statuses.iter().any(|(_, it)| it.level_known > known) {
+            let older = statuses.iter().filter(|(_, it)| it.level_known == known);
+            let older: Vec<_> =
+                older.map(|(name, it)| format!("{name} ({})", it.release())).collect();
+            let reason = if self.is_region() {
+                RefusalReason::InvalidRequest
+            } else {
+                RefusalReason::StepFailed
+            };
+            let message = format!(
+                "the log stays at level {level}, because these run an older version than the others: {}. Install the \
+                 new one there, and repeat this command",
+                older.join(", ")
+            );
+            return Err(reason.with(message).into());
+        }
+        if raise && known > level {
+            let step = self.through_leader(ClusterRequest::RaiseLevel)?;
+            self.once(step.clone())?;
+            if self.history.time_spent_on(&step) > CONTACT_TIMEOUT {
+                refuse!(
+                    StepFailed,
+                    "the upgrade failed: the HSMs have not agreed on level {known}"
+                );
+            }
+            self.wait(Condition::Retry, RETRY_PAUSE)?;
+            return Err(Decision::Run(step));
+        }
+        self.once(Step::Member(MemberStep::ReportLevel { level, known })).map(drop)
+    }
+
+    fn was_restarting(&self, hsm: &HsmDescription) -> bool {
+        self.initial().process(hsm).is_some_and(|it| it.is_restarting)
+    }
+
+    /// The upgrade still restarts them afterwards, since one that responds may be about to exit.
+    pub(crate) fn resume_restarts(&self) -> Need {
+        let pending = MemberTarget::all(self.staying().filter(|hsm| self.was_restarting(hsm)));
+        let resume = || {
+            for hsm in &pending {
+                self.once(Step::Upgrade(UpgradeStep::Resume(hsm.clone())))?;
+            }
+            self.await_ready(&Vec::from_iter(self.staying()))
+        };
+        if pending.is_empty() {
+            Ok(())
+        } else {
+            self.stage("at the restart that was unfinished", resume())
+        }
+    }
+
     fn restart_all(&self) -> Need {
-        self.check_all_are_members()?;
+        if !self.is_region() {
+            self.check_all_are_members()?;
+        }
         let mut hsms: Vec<_> = self.staying().collect();
         let leader = self.initial().leader().map(|it| &it.status.leader);
-        hsms.sort_by_key(|hsm| Some(&hsm.hsm_id) == leader);
+        // An unfinished restart comes first: no other HSM may stop while that one may be exiting.
+        hsms.sort_by_key(|hsm| (!self.was_restarting(hsm), Some(&hsm.hsm_id) == leader));
         if !self.history.has_done(|step| *step == Step::AwaitGateways) {
             self.stage("before its first restart", self.prepare_first_restart(&hsms))?;
         }
-        for (restarts, target) in Target::all(hsms.iter().copied()).into_iter().enumerate() {
+        for (restarts, target) in MemberTarget::all(hsms.iter().copied()).into_iter().enumerate() {
             let id = target.hsm_id.clone();
             let restart = Step::Upgrade(UpgradeStep::Restart(target.clone()));
             if !self.history.has_tried(|step| *step == restart) {
-                self.stage(
-                    &format!("before restarting {id}"),
-                    self.prepare_restart(&id, restarts),
-                )?;
+                let prepare = || {
+                    if self.is_region() {
+                        self.once(Step::Upgrade(UpgradeStep::CheckSeal(target.clone())))?;
+                    }
+                    self.prepare_restart(&id, restarts)
+                };
+                self.stage(&format!("before restarting {id}"), prepare())?;
             }
             let was = hsms
                 .get(restarts)
@@ -72,12 +142,12 @@ impl Planner<'_> {
 
     /// A restart beside a server that is down could cost the majority.
     fn check_all_are_members(&self) -> Need {
-        let (initial, option) = (self.initial(), self.option());
+        let (initial, status) = (self.initial(), cure!(self, "status"));
         let failures = initial.failure_lines(self.staying());
         if !failures.is_empty() {
             refuse!(
                 ServerUnavailable,
-                "no server was restarted, because all must respond first. `strongroom status{option}` names the cure{failures}"
+                "no server was restarted, because all must respond first. {status} names the cure{failures}"
             );
         }
         if let Some(hsm) = self
@@ -86,15 +156,23 @@ impl Planner<'_> {
         {
             refuse!(
                 JoinUnfinished,
-                "no server was restarted, because {} is yet to join. `strongroom status{option}` names the cure",
+                "no server was restarted, because {} is yet to join. {status} names the cure",
                 hsm.name()
             );
         }
         Ok(())
     }
 
+    /// A region's directory has a lock of its own.
+    fn lock_servers(&self, restarts: usize) -> Need {
+        if !self.is_region() {
+            self.once(Step::Upgrade(UpgradeStep::Lock { restarts }))?;
+        }
+        Ok(())
+    }
+
     fn prepare_first_restart(&self, hsms: &[&HsmDescription]) -> Need {
-        self.once(Step::Upgrade(UpgradeStep::Lock { restarts: 0 }))?;
+        self.lock_servers(0)?;
         self.await_ready(hsms)?;
         self.once(Step::AwaitGateways).map(drop)
     }
@@ -102,7 +180,7 @@ impl Planner<'_> {
     /// It asks the leader, because the directory may lack a member or list it as leaving, and a member that answers this
     /// command may be out of the leader's reach.
     pub(crate) fn prepare_restart(&self, hsm_id: &str, restarts: usize) -> Need {
-        self.once(Step::Upgrade(UpgradeStep::Lock { restarts }))?;
+        self.lock_servers(restarts)?;
         let missing = missing_for_majority(&self.leader()?.status, hsm_id);
         if missing.is_empty() {
             return Ok(());
@@ -111,9 +189,9 @@ impl Planner<'_> {
         let ids: Vec<_> = missing.iter().map(|member| member.hsm_id.as_str()).collect();
         refuse!(
             NotReady,
-            "that would cost the majority, because the leader gets no vote from {}. `strongroom status{}` names the cure",
+            "that would cost the majority, because the leader gets no vote from {}. {} names the cure",
             ids.join(", "),
-            self.option()
+            cure!(self, "status")
         )
     }
 
@@ -122,19 +200,22 @@ impl Planner<'_> {
         need.reword(|problem| {
             let message = format!("the upgrade has stopped {when}: {problem}");
             // Only the first: later ones may be part of a command.
-            self.description().hsms.iter().fold(message, |message, hsm| {
-                message.replacen(
-                    &hsm.hsm_id,
-                    &format!("{} (server {})", hsm.hsm_id, hsm.whereabouts()),
-                    1,
-                )
-            })
+            self.description().hsms.iter().filter(|hsm| hsm.server.is_some()).fold(
+                message,
+                |message, hsm| {
+                    message.replacen(
+                        &hsm.hsm_id,
+                        &format!("{} (server {})", hsm.hsm_id, hsm.whereabouts()),
+                        1,
+                    )
+                },
+            )
         })
     }
 }
 
 /// The other members that do not vote now, if those that do are no majority. One or two members never are.
-pub fn missing_for_majority<'a>(leader: &'a StatusReply, restarted: &str) -> Vec<&'a MemberStatus> {
+fn missing_for_majority<'a>(leader: &'a StatusReply, restarted: &str) -> Vec<&'a MemberStatus> {
     let is_voter = |member: &MemberStatus| member.role() != MemberRole::Learner;
     let is_heard = |member: &MemberStatus| {
         member.hsm_id == leader.hsm_id

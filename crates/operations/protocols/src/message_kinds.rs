@@ -6,6 +6,7 @@
 use strongroom_hsm::{NO_BACKUP_RECIPIENT, PANIC_PREFIX};
 use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::refusal::RefusalKind;
+use strongroom_wire::{advice, command};
 
 /// How a server's message begins if it fails to start its HSM.
 pub const HSM_START_FAILURE: &str = "its HSM does not start";
@@ -92,10 +93,9 @@ pub fn refused_gateway_login(answer: &str) -> Option<&str> {
 
 /// Corrects the cure in a message about a failed start. The HSM's advice for a locked user does not help a gateway,
 /// whose password only the recovery kit knows.
-pub fn with_gateway_cure(message: &str) -> String {
-    let Some((before, _)) = message.split_once(" does not start: ") else {
-        return message.to_owned();
-    };
+pub fn with_gateway_cure(problem: Problem) -> Problem {
+    let message = &problem.message;
+    let Some((before, _)) = message.split_once(" does not start: ") else { return problem };
     let cause = if message.contains("locked after too many failed logins") {
         "its user is locked"
     } else if message.contains("its password is outdated") {
@@ -103,9 +103,10 @@ pub fn with_gateway_cure(message: &str) -> String {
     } else if message.contains("its key is not enrolled") {
         "its key is not enrolled"
     } else {
-        return message.to_owned();
+        return problem;
     };
-    format!("{before} does not start: {cause}: {RENEW_CURE}")
+    problem
+        .with_message(advice![format!("{before} does not start: {cause}: run "), command!("renew")])
 }
 
 #[cfg(test)]
@@ -150,7 +151,7 @@ mod tests {
         let failed = |message| GatewayKind::failed_in(&Problem::new(ProblemKind::Other, message));
         assert_eq!(failed(released), Some(GatewayKind::Kmip));
         assert_eq!(
-            with_gateway_cure(released),
+            with_gateway_cure(Problem::new(ProblemKind::GatewayDown, released)).message,
             "the server a: its KMIP gateway does not start: its user is locked: run `strongroom renew`"
         );
         assert_eq!(failed("the server a: its KMS gateway's certificate is valid"), None);

@@ -53,21 +53,21 @@ pub enum Error {
     /// The PKCS#11 module has refused a PIN.
     #[error("PKCS#11: C_Login: the PIN is incorrect")]
     PinIncorrect,
-    /// The control plane or the gateway of `up` has failed to start.
-    #[error("{service} failed to start: {problem}")]
-    ServiceStart { service: &'static str, problem: String },
     /// The HSM refused a request on port 2224.
     #[error("the HSM refused the request: {1}")]
     Refused(RefusalKind, String),
     /// This server refuses or fails its caller's request, for a reason that has a code.
     #[error("{1}")]
     Refusing(RefusalKind, String),
-    /// An owner's command does not go on.
+    /// A command for servers does not go on.
     #[error("{}", .0.message)]
     Plan(strongroom_planner::Refusal),
-    /// The cluster keeps an HSM that was to leave. It stays a member, and is no longer marked.
+    /// The cluster keeps an HSM that was to leave.
     #[error("{0}")]
     RemovalRefused(String),
+    /// The members can't reach an HSM that they have admitted.
+    #[error("the HSM refused the request: {0}")]
+    Unreached(String),
     /// Nothing listens on the HSM's port 2224.
     #[error("{0} is not running")]
     NotRunning(String),
@@ -205,7 +205,7 @@ impl Error {
                 Self::Hsm(strongroom_hsm::Error::Start(problem)) => problem,
                 other => other.to_string(),
             };
-            Self::ServiceStart { service, problem }
+            Self::Failed(format!("{service} failed to start: {problem}"))
         }
     }
 

@@ -7,16 +7,17 @@ use std::time::{Duration, Instant};
 
 use strongroom_client::{Call as _, Client};
 use strongroom_description::{ClusterDescription, GatewayKind};
-use strongroom_protocols::message_kinds::{LockedUsers, RENEW_CURE, with_gateway_cure};
+use strongroom_protocols::message_kinds::{LockedUsers, with_gateway_cure};
 use strongroom_protocols::server::ServerRequest;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::Role;
 
+use crate::client_config;
 use crate::directory::{ClusterDir, OwnerDir};
-use crate::driver::{OperatorCommands, ServerClient};
-use crate::reconcile::client_config;
+use crate::driver::ServerClient;
 use crate::{Error, Result, driver};
+use strongroom_wire::cure::Procedure;
 
 const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
 /// The time for a gateway to log in and listen, with a few failed starts on a slow machine.
@@ -57,7 +58,7 @@ pub fn gateway_lock_out(cluster_dir: &ClusterDir, kind: GatewayKind) -> String {
     format!(
         "failed logins have locked {}, so {effect}: stop the program that sends wrong passwords, and run {}",
         kind.user(),
-        OperatorCommands::of(cluster_dir).unlock_gateway()
+        Procedure::UnlockGateway.print(&cluster_dir.cure_context())
     )
 }
 
@@ -98,10 +99,9 @@ pub fn wait_for_gateways(cluster_dir: &ClusterDir, description: &ClusterDescript
             .iter()
             .flatten()
             .flat_map(|status| status.problems_of(ProblemKind::GatewayDown));
-        let cure = format!("run `strongroom renew{}`", cluster_dir.dir_option());
-        let failures: Vec<_> = problems
-            .map(|problem| with_gateway_cure(&problem.message).replace(RENEW_CURE, &cure))
-            .collect();
+        let context = cluster_dir.cure_context();
+        let failures: Vec<_> =
+            problems.map(|it| with_gateway_cure(it).printed(&context).message).collect();
         if failures.is_empty() || Instant::now() > deadline {
             return Error::if_any(failures);
         }

@@ -8,6 +8,7 @@ use strongroom_description::GatewayKind;
 use strongroom_protocols::message_kinds::{HSM_START_FAILURE, with_gateway_cure};
 use strongroom_provisioner::Result;
 use strongroom_wire::admin::{HsmState, LoadReply, StatusReply};
+use strongroom_wire::health::Problem;
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::ClusterPhase;
 
@@ -172,7 +173,8 @@ impl ServerHealth {
             failures.remove(&task);
             return;
         };
-        let message = with_gateway_cure(&format!("{}: {error}", task.failure()));
+        let problem = Problem::new(task.problem_kind(), format!("{}: {error}", task.failure()));
+        let message = with_gateway_cure(problem).message;
         if failures.insert(task, message.clone()).as_ref() != Some(&message) {
             tracing::error!("{message}; the server keeps trying");
         }

@@ -7,11 +7,13 @@ use strongroom_pki::calendar;
 use strongroom_provisioner::Error;
 use strongroom_provisioner::admin::{AdminClient, RESTORE_TIMEOUT};
 use strongroom_wire::admin::{AdminOperation, AdminReply, AdminRequest};
+use strongroom_wire::cure::Advice;
 use strongroom_wire::frame;
 use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::limits::{FRAME_BYTES_MAX, RETURN_FRAME_BYTES_MAX};
 use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::supervision::GatewayStatus;
+use strongroom_wire::{advice, command};
 
 use crate::authorization::{Peer, follow_owner};
 use crate::claim::ClaimedServer;
@@ -146,18 +148,23 @@ fn problems(server: &ServerSupervisor, claimed: &ClaimedServer) -> Vec<Problem> 
         }
     }
     found.extend(gateway::limit_messages(server).map(|it| (ProblemKind::LimitNear, it)));
+    // These quote the server's child processes, which print only text.
+    let mut found: Vec<_> =
+        found.iter().map(|(kind, it)| (*kind, Advice::from_released(it))).collect();
     found.extend(lock(&server.backups).problems(&server.settings));
     let soon = calendar::now() + EXPIRY_WARNING_DAYS * calendar::DAY_SECONDS;
     if let Some(expires) = gateway::certificate_expiry(server).filter(|expires| *expires < soon) {
         let time = calendar::extended_time(expires);
-        let message =
-            format!("its KMS gateway's certificate is valid until {time}: run `strongroom renew`");
+        let message = advice![
+            format!("its KMS gateway's certificate is valid until {time}: run "),
+            command!("renew")
+        ];
         found.push((ProblemKind::CertificateExpiring, message));
     }
     let name = &claimed.claim().name;
     found
         .into_iter()
-        .map(|(kind, message)| Problem::new(kind, format!("the server {name}: {message}")))
+        .map(|(kind, message)| Problem::new(kind, advice![format!("the server {name}: "), message]))
         .collect()
 }
 

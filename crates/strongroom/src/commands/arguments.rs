@@ -11,8 +11,8 @@ use strongroom_owner::OwnerSession;
 use strongroom_owner::directory;
 use strongroom_planner::membership::RefreshOutcome;
 use strongroom_provisioner::directory::{ClusterDir, OwnerDir, Region, copies, read_file};
-use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
+use strongroom_wire::cure::DeploymentMode;
 
 use super::json_output;
 use super::prompts::{ClaimOptions, TerminalPrompts};

@@ -14,9 +14,9 @@ use strongroom_owner::backups::{self as on_servers, ListedBackup};
 use strongroom_provisioner::directory::{
     ClusterDir, OwnerDir, clusters, create_private_dir, read_file,
 };
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::operations::drill;
 use strongroom_provisioner::operations::drill::{backup_age, backup_facts, difference_facts};
-use strongroom_provisioner::reconcile::members;
 use strongroom_provisioner::{Error, Result, bail, usage};
 use strongroom_region::backups;
 use strongroom_seal::write_atomically;
@@ -247,7 +247,7 @@ fn show(file: &Path, shares: Option<&Path>) -> Result {
 
 fn compare(cluster_dir: &ClusterDir, file: &Path) -> Result {
     let hsms = cluster_dir.description()?.hsms;
-    let (mut hsm, _) = members::connect_to_leader(cluster_dir, &hsms)?;
+    let (mut hsm, _) = connect_to_leader(cluster_dir, &hsms)?;
     let contents = hsm.send_backup(file, false)?;
     let description = describe_backup(file).map_err(Error::other)?;
     json_output::set(backup_facts(&description));

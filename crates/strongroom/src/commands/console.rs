@@ -13,10 +13,10 @@ use strongroom_console::{AuditorLogin, StandaloneConsole};
 use strongroom_diagnosis::inspector::RegionInspector;
 use strongroom_owner::OwnerSecret;
 use strongroom_provisioner::directory::Region;
-use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_region::control;
 use strongroom_region::signals::catch_stop_signals;
+use strongroom_wire::cure::DeploymentMode;
 use strongroom_wire::message::Role;
 
 use super::print;

@@ -12,9 +12,9 @@ use strongroom_gateway::{EventFiles, GatewayHealth, HealthCheck, HealthListener}
 use strongroom_hsm::ParentLink;
 use strongroom_kit::callers::CallerRole;
 use strongroom_owner::gateways;
+use strongroom_provisioner::client_config;
 use strongroom_provisioner::directory::{ClusterDir, OwnerDir, Region, read_file};
 use strongroom_provisioner::driver::GatewayDirectory;
-use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_region::gateway::LocalGateway;
 use strongroom_region::signals::catch_stop_signals;

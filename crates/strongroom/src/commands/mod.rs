@@ -50,7 +50,7 @@ use clap::{FromArgMatches as _, Parser, Subcommand};
 use serde_json::json;
 use strongroom_description::SealSetting;
 use strongroom_provisioner::directory::{Region, clusters, copies};
-use strongroom_provisioner::operations::{accept_loss, confirm_clock, remove, temporary_cluster};
+use strongroom_provisioner::operations::{accept_loss, confirm_clock, temporary_cluster, zeroise};
 use strongroom_provisioner::{Error, Progress, Result};
 use strongroom_region::{down, first_use, upgrade};
 
@@ -303,7 +303,7 @@ fn run_command(command: Command) -> Result<ExitCode> {
         Command::Leave(options) => servers::leave(&options),
         Command::Zeroise { hsm_id, region, force } => {
             let target = region.open_as_owner(&region.prompts())?;
-            remove::zeroise(&clusters::of_hsm(target.dir(), &hsm_id)?, &hsm_id, force, progress)
+            zeroise::run(&clusters::of_hsm(target.dir(), &hsm_id)?, &hsm_id, force, progress)
         }
         Command::AcceptLoss { hsm_ids, region } => {
             let region = region.local_region()?;
@@ -390,6 +390,9 @@ fn progress() -> Progress {
     let progress = Progress::new(|line| print(line));
     if json_output::is_active() { progress.with_facts(json_output::record) } else { progress }
 }
+
+#[cfg(test)]
+mod cure_tests;
 
 #[cfg(test)]
 mod tests {

@@ -16,6 +16,7 @@ use strongroom_owner::{OwnerPrompts, OwnerSecret, OwnerSession, backups, key_sea
 use strongroom_pki::calendar::extended_time;
 use strongroom_provisioner::{Error, Result, bail, usage};
 use strongroom_wire::backup::{FoundKey, FoundKeys, KeyPresence, KeySearch, SearchPosition};
+use strongroom_wire::cure;
 use strongroom_wire::message::{Role, UserRecord};
 use strongroom_wire::refusal::RefusalKind;
 
@@ -148,7 +149,7 @@ pub(super) fn find(FindOptions { keys, region }: &FindOptions) -> Result {
         Some(names) => bail!(
             "not all backups could be read (see above), and the others have no such key: {names}"
         ),
-        None => bail!("no backup could be read: see `strongroom backup list{}`", dir.dir_option()),
+        None => bail!("no backup could be read: see {}", cure!(dir, "backup list")),
     }
 }
 
@@ -175,7 +176,8 @@ fn rescue_from(
     let found = key_search::search(&session.dir, Some(&session.kit), file, &wanted)?;
     if options.restore_settings && found.keys.iter().any(|key| key.has_other_settings.is_none()) {
         bail!(
-            "--restore-settings needs version 0.6.0 on all servers: run `strongroom upgrade` first"
+            "--restore-settings needs version 0.6.0 on all servers: run {} first",
+            cure!(session.dir, "upgrade")
         );
     }
     json_output::set(json!({
@@ -187,9 +189,9 @@ fn rescue_from(
     }));
     if !found.unmatched.is_empty() {
         bail!(
-            "nothing was rescued, because this backup has no key {}: `strongroom backup find{}` shows which ones do",
+            "nothing was rescued, because this backup has no key {}: {} shows which ones do",
             listing(&found.unmatched),
-            session.dir.dir_option()
+            cure!(session.dir, "backup find")
         );
     }
     let made_ms = describe_backup(file).map_err(Error::file(file))?.made_ms;

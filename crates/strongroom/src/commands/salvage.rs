@@ -9,6 +9,7 @@ use strongroom_hsm::{PassphraseSource, SealConfig};
 use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::{Result, usage};
 use strongroom_seal_providers::SealSettingExt;
+use strongroom_wire::cure;
 
 use super::{json_output, print_result};
 
@@ -91,10 +92,9 @@ fn data_folder(region: &Region) -> Result<PathBuf> {
             )),
         },
         hsms => Err(usage!(
-            "salvage is for a lone HSM, and this region has {}. A damaged HSM fetches all data from its \
-             peers: run `strongroom up{}`",
+            "salvage is for a lone HSM, and this region has {}. A damaged HSM fetches all data from its peers: run {}",
             hsms.len(),
-            region.dir_option()
+            cure!(region, "up")
         )),
     }
 }

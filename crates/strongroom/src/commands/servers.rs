@@ -14,11 +14,13 @@ use strongroom_owner::restore::{self, CopySettings, RestoreSettings};
 use strongroom_owner::{CommandEnvironment, OwnerSession};
 use strongroom_planner::Command;
 use strongroom_provisioner::directory::{ClusterDir, OwnerDir, volume};
-use strongroom_provisioner::driver::OperatorCommands;
 use strongroom_provisioner::{Progress, Result, bail};
 use strongroom_region::control;
 use strongroom_region::removal::{self, RemovalKind};
 use strongroom_server::StorageLocation;
+use strongroom_wire::command;
+use strongroom_wire::cure::Cure;
+use strongroom_wire::cure::Procedure;
 
 use super::appliance::options::NewApplianceOptions;
 use super::arguments::{ClusterOptions, KitOptions, ModeArgument, PlanOptions, not_of_servers};
@@ -300,7 +302,10 @@ pub(crate) fn add(options: &AddOptions) -> Result {
     let target = options.cluster.open_for_changes(true, options.plan, &prompts)?;
     let Some(session) = target.session() else {
         target.dir().description()?;
-        bail!("this region has no servers; {}", OperatorCommands::of(target.dir()).add_hsms());
+        bail!(
+            "this region has no servers; {}",
+            Procedure::AddHsms.print(&target.dir().cure_context())
+        );
     };
     let command = Command::Add(options.servers.clone());
     run_on_servers(&session.dir, Some(session), command, (&prompts, &appliances))
@@ -376,7 +381,8 @@ fn print_next_steps(
     progress: &Progress,
 ) -> Result {
     report_new_cluster(owner_dir, cluster);
-    let option = owner_dir.dir_option();
+    let line = |command: Cure| command.command_line(&owner_dir.cure_context());
+    let (status, drill) = (line(command!("status")), line(command!("backup drill")));
     let kit = match cluster.kit_file == owner_dir.kit_file() {
         true => String::new(),
         false => format!(" --kit {}", shell_quote(&cluster.kit_file.to_string_lossy())),
@@ -387,8 +393,8 @@ fn print_next_steps(
          {}. They open every key, and without them no backup does.\n\n\
          Next:\n  \
          export STRONGROOM_CONFIG={config}     # on each client\n  \
-         strongroom status{option}\n  \
-         strongroom backup drill{option}{kit}",
+         {status}\n  \
+         {drill}{kit}",
         progress.total_ms(),
         match KitFile::read(&cluster.kit_file) {
             Ok(KitFile::Split(it)) =>
@@ -401,11 +407,12 @@ fn print_next_steps(
     ));
     if owner_dir.description()?.kms.is_some() {
         progress.line(format_args!(
-            "  strongroom kms access-key create --user admin --rights full{option}"
+            "  {}",
+            line(command!("kms access-key create --user admin --rights full"))
         ));
     }
     if owner_dir.description()?.kmip.is_some() {
-        progress.line(format_args!("  strongroom kmip client add NAME --out DIR{option}"));
+        progress.line(format_args!("  {}", line(command!("kmip client add NAME --out DIR"))));
     }
     Ok(())
 }

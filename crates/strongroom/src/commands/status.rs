@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use strongroom_diagnosis::status::StatusReport;
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::{ClusterDir, clusters};
-use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_region::api::RegionApi;
 use strongroom_region::{control, gateway, services};
+use strongroom_wire::cure::DeploymentMode;
 
 use super::{print, progress};
 

@@ -9,10 +9,11 @@ use strongroom_files::hex;
 use strongroom_owner::OwnerSecret;
 use strongroom_provisioner::admin::ownership_of;
 use strongroom_provisioner::directory::{clusters, read_file};
-use strongroom_provisioner::reconcile::members;
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::{Error, Result, bail, certificates};
 use strongroom_vault::level::HAS_DUAL_CONTROL;
 use strongroom_wire::admin::UnlockAdmin;
+use strongroom_wire::cure;
 
 use super::prompts::read_secret;
 use super::{json_output, print_result};
@@ -54,13 +55,13 @@ pub(crate) fn run(options: &UnlockOptions) -> Result {
     }
     let target = options.region.open_as_owner(&options.region.prompts())?;
     let region = clusters::default(target.dir())?;
-    let (mut hsm, status) = members::connect_to_leader(&region, &region.description()?.serving())?;
+    let (mut hsm, status) = connect_to_leader(&region, &region.description()?.serving())?;
     let name = options.name.to_ascii_lowercase();
     let Some(admin) = status.locked_admins.iter().find(|admin| admin.name == name).cloned() else {
         bail!(
-            "{name} is not a locked admin. `strongroom status{}` lists the locked users, if the HSMs have version \
-             0.3.0 or later. For a forgotten password on servers, add --reset-password",
-            region.dir_option()
+            "{name} is not a locked admin. {} lists the locked users, if the HSMs have version 0.3.0 or later. For a \
+             forgotten password on servers, add --reset-password",
+            cure!(region, "status")
         );
     };
     let statement = admin.unlock_statement(&status.cluster_id);
@@ -94,8 +95,7 @@ fn reset_password(options: &UnlockOptions) -> Result {
         file,
         (&format!("password of {name}"), "--new-password-file"),
     )?;
-    let (mut hsm, status) =
-        members::connect_to_leader(&session.dir, &session.dir.description()?.serving())?;
+    let (mut hsm, status) = connect_to_leader(&session.dir, &session.dir.description()?.serving())?;
     ownership_of(&status)?;
     hsm.reset_admin_password(&session.kit, &name, password.as_bytes())?;
     json_output::set(json!({ "name": name, "password-reset": true }));
@@ -110,10 +110,12 @@ fn replace_key(options: &UnlockOptions, file: &Path) -> Result {
     let hash = format!("sha256:{}", hex(&Hash::Sha256.digest(&public_key)));
     let session = options.region.open_session(&options.region.prompts())?;
     let (name, file) = (options.name.to_ascii_lowercase(), options.admin_password_file.as_deref());
-    let (mut hsm, status) =
-        members::connect_to_leader(&session.dir, &session.dir.description()?.serving())?;
+    let (mut hsm, status) = connect_to_leader(&session.dir, &session.dir.description()?.serving())?;
     if status.level < HAS_DUAL_CONTROL {
-        bail!("--replace-key needs cluster level {HAS_DUAL_CONTROL}: see `strongroom upgrade`");
+        bail!(
+            "--replace-key needs cluster level {HAS_DUAL_CONTROL}: see {}",
+            cure!(session.dir, "upgrade")
+        );
     }
     let password = read_secret(
         OwnerSecret::AdminPassword,

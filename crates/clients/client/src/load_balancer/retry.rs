@@ -12,6 +12,8 @@ use crate::config::RetryMode;
 /// How long a client asks again while HSMs answer but can't serve. An election takes less. With the half second that an
 /// HSM waits for its majority, a change fails within three seconds.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(2_200);
+/// After this much of that time it also asks the HSMs that it takes for dead. They may only have stood still.
+const REFUSALS_BEFORE_DEAD_HSMS: Duration = Duration::from_millis(1_000);
 /// The first pause; each later one is twice as long.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// No pause is longer.
@@ -129,15 +131,17 @@ impl RetryState {
                 return RetryDecision::GiveUp(self.reason());
             }
         }
+        let has_no_other =
+            self.refused_since.is_some_and(|it| now >= it + REFUSALS_BEFORE_DEAD_HSMS);
         let choice = balancer.choose(now, random, current, &self.tried);
-        // While some HSMs answer, skip the dead ones until their probe is due.
+        // While some HSMs answer, skip the dead ones until their probe is due, or an election would have ended.
         // Those that are out of reach need both: that none answers, and that their probe is due.
         let choice = choice.filter(|key| {
             let is_resting = balancer.is_dead_for_now(*key, now);
             if balancer.is_out_of_reach(*key) {
                 !self.refused && !is_resting
             } else {
-                !self.refused || !is_resting
+                !self.refused || !is_resting || has_no_other
             }
         });
         match choice {

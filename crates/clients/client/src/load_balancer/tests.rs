@@ -489,6 +489,20 @@ fn where_nobody_is_to_be_trusted_that_is_said_at_once() {
 }
 
 #[test]
+fn hsms_that_stood_still_are_asked_before_a_refused_request_fails() {
+    let (mut balancer, [leaver, second, third]) = three();
+    // Their next probes are seconds away.
+    for key in [second, third].repeat(8) {
+        balancer.failed(key, ms(0), u64::MAX, AttemptError::Silent);
+    }
+    let (mut retry_state, mut now) = (retry_state(), ms(0));
+    while go_in_time(&mut retry_state, &mut balancer, &mut now).unwrap() == leaver {
+        retry_state.record_failure(&mut balancer, leaver, now, 7, (AttemptError::Elsewhere, true));
+    }
+    assert!(now >= ms(1_000), "{now:?}");
+}
+
+#[test]
 fn with_retry_mode_off_nothing_is_sent_twice() {
     let (mut balancer, _) = three();
     let mut retry_state = RetryState::new(RETRY_TIMEOUT, RetryMode::Off);

@@ -61,7 +61,11 @@ pub struct LeaveReply {
 
 /// Asks a survivor for its log position.
 #[derive(Clone, PartialEq, Message)]
-pub struct LogPositionRequest {}
+pub struct LogPositionRequest {
+    /// For the leader: the sender's state was not compared since its start.
+    #[prost(bool, tag = "1")]
+    pub wants_comparison: bool,
+}
 
 /// Answer to [`LogPositionRequest`].
 #[derive(Clone, PartialEq, Message)]
@@ -84,6 +88,21 @@ pub struct LogPositionReply {
     /// The member whose removal or zeroisation it has begun, which may be itself; 0 if none.
     #[prost(uint64, tag = "6")]
     pub removing: u64,
+    /// The hash of its state at the last comparison. Its index is 0 before the first. Witnesses, and versions up to 0.5.0,
+    /// leave it out.
+    #[prost(message, optional, tag = "7")]
+    pub digest: Option<StateDigest>,
+}
+
+/// The hash of a member's records and masked objects.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct StateDigest {
+    /// The last Raft entry in them.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// 32 bytes.
+    #[prost(bytes = "vec", tag = "2")]
+    pub hash: Vec<u8>,
 }
 
 /// The request of an HSM whose disk is damaged, rolled back, or from before a recovery. Its device key proves which

@@ -1,11 +1,13 @@
 //! HSMs that wait to join, and the commands that approve them. The console has no user's login, so it approves nothing.
 
 use maud::{Markup, html};
+use strongroom_files::escape::shell_quote;
 use strongroom_files::hex;
+use strongroom_wire::cure::DeploymentMode;
 use strongroom_wire::message::{JoinPolicy, JoinRequestInfo};
 
 use crate::context::RequestContext;
-use crate::inspector::{ClusterManager, HsmSample, StatusLevel};
+use crate::inspector::{HsmSample, StatusLevel};
 use crate::model::Cluster;
 use crate::reply::Result;
 use crate::view::layout::{NavigationItem, Page};
@@ -75,7 +77,7 @@ fn by_admins(
     let how = html! {
         p { "Then each admin runs this, with " code { "CLOUDHSM_ROLE=admin" } " and their " code { "CLOUDHSM_PIN" } ":" }
         (commands(&[&format!("cloudhsm-cli cluster join approve --fingerprint {}", hex(&request.fingerprint))]))
-        @if context.folder(cluster).manager == ClusterManager::Up { p { "After the last approval, run " code { "strongroom up" } " again." } }
+        @if context.folder(cluster).is_run_by(DeploymentMode::Up) { p { "After the last approval, run " code { "strongroom up" } " again." } }
         @if !request.approved_by.is_empty() { p.hint { "Approved by " (request.approved_by.join(", ")) } }
     };
     let state = format!("{} of {needed} approvals", request.approved_by.len());
@@ -98,7 +100,7 @@ fn by_owner(context: &RequestContext<'_>, cluster: &Cluster) -> Markup {
             "    openssl x509 -req -CA join.crt -CAkey join.key -days 365 -extfile ca.ext | cat join.crt - > host.crt",
         ]))
         p { "Copy the two files to that machine, and install them as the control plane's user:" }
-        (commands(&[&format!("install -m 600 host.key host.crt {}", context.folder(cluster).dir)]))
+        (commands(&[&format!("install -m 600 host.key host.crt {}", shell_quote(&context.folder(cluster).cures.dir))]))
     }
 }
 

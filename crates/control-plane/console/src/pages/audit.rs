@@ -9,11 +9,13 @@ use hyper::StatusCode;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use strongroom_aws::encoding::percent_encode;
+use strongroom_wire::command;
+use strongroom_wire::cure::DeploymentMode;
 
 use super::event_list::{self, BATCH, EventPage, EventRow};
 use crate::api::Service;
 use crate::context::RequestContext;
-use crate::inspector::{ClusterFolder, ClusterManager, StatusLevel};
+use crate::inspector::{ClusterFolder, StatusLevel};
 use crate::model::Cluster;
 use crate::reply::{Download, PageError, Result};
 use crate::view::layout::{NavigationItem, Page};
@@ -159,11 +161,11 @@ fn how_to_share(folder: &ClusterFolder) -> Markup {
             p {
                 "Only an admin can export the signed logs. To share them with every viewer of this account, run this on the \
                  control plane's machine, and reload."
-                @if folder.manager == ClusterManager::Api {
+                @if folder.is_run_by(DeploymentMode::ControlPlane) {
                     " First set " code { "STRONGROOM_CONFIG" } ", " code { "CLOUDHSM_ROLE=admin" } " and " code { "CLOUDHSM_PIN" } "."
                 }
             }
-            (commands(&[&format!("strongroom audit export --dir {} \\", folder.dir), &format!("    --out {}", folder.exports_dir)]))
+            (commands(&[&format!("{} \\", folder.line(command!("audit export"))), &format!("    --out {}", folder.exports_dir)]))
         }
     }
 }

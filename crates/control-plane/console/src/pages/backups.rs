@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use serde_json::json;
 use strongroom_monitoring::DrillResult;
+use strongroom_wire::command;
 
 use crate::context::RequestContext;
 use crate::inspector::StatusLevel;
@@ -85,7 +86,7 @@ fn summary(context: &RequestContext<'_>, cluster: &Cluster) -> Result<Markup> {
                 "A restore drill checks that the newest backup can be restored. \
                  Run one every " (DRILL_DAYS) " days, on the control plane's machine:"
             }
-            (commands(&[&format!("strongroom backup drill --dir {}", folder.dir)]))
+            (commands(&[&folder.line(command!("backup drill"))]))
         }
     })
 }

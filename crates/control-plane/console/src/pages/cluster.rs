@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use strongroom_pki::Certificate;
 use strongroom_wire::appliance::ApplianceStanding;
+use strongroom_wire::command;
+use strongroom_wire::cure::DeploymentMode;
+use strongroom_wire::cure::Procedure;
 
 use crate::context::RequestContext;
 use crate::health::{ClusterView, NodeView};
-use crate::inspector::{ClusterFolder, ClusterManager, SampleError, StatusLevel};
+use crate::inspector::{ClusterFolder, SampleError, StatusLevel};
 use crate::model::Cluster;
 use crate::view::chart::{LATENCY, OPERATIONS};
 use crate::view::layout::{NavigationItem, Page};
@@ -34,7 +37,7 @@ pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster) -> Page {
         } @else {
             (banner(summary.tone, &summary.headline, &summary.detail))
         }
-        @if health.awaits_approval() && folder.manager != ClusterManager::Owner {
+        @if health.awaits_approval() && !folder.is_run_by(DeploymentMode::Servers) {
             p #approval { (badge(StatusLevel::Warning, html! { "An HSM is waiting to join. " a href="/approvals" { "Approve it" } })) }
         }
         (zones(context, cluster, &health, &folder))
@@ -44,7 +47,7 @@ pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster) -> Page {
             (facts(&health, &folder, context.now))
         }
         (advice(&health, &folder))
-        @if cluster.hsms.is_empty() && folder.manager == ClusterManager::Api {
+        @if cluster.hsms.is_empty() && folder.is_run_by(DeploymentMode::ControlPlane) {
             (forms::delete(context, "DeleteCluster", &[("cluster", &cluster.id)], cluster.name(),
                 "This destroys the cluster's keys and users. Only a backup can bring them back."))
         }
@@ -62,7 +65,7 @@ fn zones(
     let zones: BTreeSet<_> =
         cluster.subnet_mapping.keys().chain(in_use).filter(|zone| !zone.is_empty()).collect();
     let appliances = health.status().and_then(|status| status.appliance_standing());
-    let can_grow = folder.manager == ClusterManager::Api
+    let can_grow = folder.is_run_by(DeploymentMode::ControlPlane)
         && !cluster.needs_setup()
         && !cluster.state.ends_with("_IN_PROGRESS");
     html! {
@@ -137,52 +140,63 @@ fn facts(health: &ClusterView, folder: &ClusterFolder, now: u64) -> Markup {
             @if let Some(status) = health.status() {
                 (fact("Holds", html! { (text::counted(status.objects, "object")) ", " (text::counted(status.users, "user")) }))
                 @if let Some(standing) = status.appliance_standing() { (fact("Appliances", standing.summary())) }
-                (expiry("Cluster certificate", &status.cluster_certificate, now))
+                (expiry("Cluster certificate", &status.cluster_certificate, folder, now))
             }
-            (expiry("CA certificate", &customer_ca.unwrap_or_default(), now))
+            (expiry("CA certificate", &customer_ca.unwrap_or_default(), folder, now))
         }
     }
 }
 
 /// Empty until the cluster has the certificate.
-fn expiry(name: &str, der: &[u8], now: u64) -> Markup {
+fn expiry(name: &str, der: &[u8], folder: &ClusterFolder, now: u64) -> Markup {
     let Ok(certificate) = Certificate::from_der(der) else { return html! {} };
     let Some(warning) = certificate.expiry_warning(now) else {
         return fact(name, format!("until {}", text::date(certificate.expires())));
     };
     let tone = if certificate.expires() < now { StatusLevel::Bad } else { StatusLevel::Warning };
-    fact(name, badge(tone, html! { (warning) ". Run " code { "strongroom renew" } }))
+    fact(name, badge(tone, html! { (warning) ". Run " code { (folder.line(command!("renew"))) } }))
 }
 
 fn advice(health: &ClusterView, folder: &ClusterFolder) -> Markup {
-    let (warnings, dir) = (health.warnings(), &folder.dir);
+    let (warnings, cures) = (health.warnings(), health.cure_context(folder));
     let errors = || health.nodes.iter().filter_map(|node| node.reading.sample.as_ref().err());
-    let tips: &[(&str, &str)] = match folder.manager {
-        ClusterManager::Api => &[],
-        ClusterManager::Up => &[("strongroom up --hsms N", "adds or removes HSMs")],
-        ClusterManager::Owner => &[
-            (&format!("strongroom add SERVER --dir {dir}"), "adds a server"),
-            (&format!("strongroom replace OLD NEW --dir {dir}"), "replaces one"),
-            (&format!("strongroom backup create --dir {dir}"), "makes a backup now"),
+    let replace = command!("replace OLD NEW").command_line(&cures);
+    let tips = match cures.mode {
+        Some(DeploymentMode::Up) => {
+            vec![(folder.line(command!("up --hsms N")), "adds or removes HSMs")]
+        }
+        Some(DeploymentMode::Servers) => vec![
+            (command!("add SERVER").command_line(&cures), "adds a server"),
+            (replace.clone(), "replaces one"),
+            (folder.line(command!("backup create")), "makes a backup now"),
         ],
+        _ => Vec::new(),
     };
     html! {
-        @if folder.manager == ClusterManager::Up && errors().any(|error| *error == SampleError::Stopped) {
+        @if folder.is_run_by(DeploymentMode::Up) && errors().any(|error| *error == SampleError::Stopped) {
             section #restart .card.stack {
                 h2 { "Start the stopped HSMs again" }
-                (commands(&[&format!("strongroom up --dir {dir}")]))
+                (commands(&[&folder.line(command!("up"))]))
             }
         }
-        @if folder.manager == ClusterManager::Owner && errors().next().is_some() {
+        @if folder.is_run_by(DeploymentMode::Servers) && errors().next().is_some() {
             section #restart .card.stack {
                 h2 { "A server does not respond" }
-                p {
-                    "Check that " code { "strongroom server" } " runs on it, and that this machine can reach its port 2226. \
-                    If the server or its disk is lost, start a new server, and run:"
+                p { "Check that " code { "strongroom server" } " runs on it, and that this machine can reach its port 2226." }
+                @if health.has_majority() {
+                    p { "If the server or its disk is lost, start a new server, and run:" }
+                    (commands(&[&replace]))
+                } @else if health.status().is_some() {
+                    p { "The servers also need " (Procedure::PeerPort.print(&cures)) ". If the others are lost for good, continue without them, and add new ones:" }
+                    (commands(&[&folder.line(command!("recover")), &command!("add SERVER…").command_line(&cures)]))
+                } @else {
+                    p { "If all servers are lost for good, bring a backup onto empty ones:" }
+                    (commands(&[&folder.line(command!("restore FILE SERVER… --kit KIT --dir NEW"))]))
                 }
-                (commands(&[&format!("strongroom replace OLD NEW --dir {dir}")]))
             }
         }
+        // These need a majority.
+        @let tips = if health.has_majority() { tips } else { Vec::new() };
         @if !warnings.is_empty() || !tips.is_empty() {
             section #notes .card.stack {
                 h2 { "Good to know" }

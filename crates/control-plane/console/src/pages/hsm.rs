@@ -2,10 +2,11 @@
 
 use maud::{Markup, html};
 use strongroom_monitoring::HostReport;
+use strongroom_wire::cure::DeploymentMode;
 
 use crate::context::RequestContext;
 use crate::health::NodeView;
-use crate::inspector::{ClusterManager, HsmDiagnostics, HsmSample};
+use crate::inspector::{HsmDiagnostics, HsmSample};
 use crate::model::Cluster;
 use crate::reply::{PageError, Result};
 use crate::view::chart::{ERRORS, LATENCY, OPERATIONS, PROCESSOR};
@@ -64,7 +65,7 @@ pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster, hsm_id: &str
                 None => (waiting("Reading…")),
             }
         }
-        @if context.folder(cluster).manager == ClusterManager::Api {
+        @if context.folder(cluster).is_run_by(DeploymentMode::ControlPlane) {
             (forms::delete(context, "DeleteHsm", &[("cluster", &cluster.id), ("hsm", hsm_id)], hsm_id, consequence))
         }
     };

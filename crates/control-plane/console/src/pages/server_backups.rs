@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use strongroom_monitoring::{DrillResult, cluster_backups};
 use strongroom_wire::backup::{BackupReport, RecentBackup};
+use strongroom_wire::command;
 use strongroom_wire::health::ProblemKind;
 
 use super::backups::drill;
@@ -50,13 +51,13 @@ pub(super) fn page(context: &RequestContext<'_>) -> Result<Page> {
         section.card.stack {
             dl.facts { (fact("Last drill", drill(last_drill, DRILL_DAYS, now))) }
             p.hint { "A drill checks that the kit restores the newest backup. Run one each quarter:" }
-            (commands(&[&format!("strongroom backup drill --dir {}", folder.dir)]))
+            (commands(&[&folder.line(command!("backup drill"))]))
         }
         div.card.rows {
             div.row.titles aria-hidden="true" { @for column in ["Time (UTC)", "Age", "Bytes", "Backup", "Kind"] { span { (column) } } }
             @for backup in recent.into_iter().rev() { (row(backup, now)) }
         }
-        p.hint { code { "strongroom backup list --dir " (folder.dir) } " lists the older ones too." }
+        p.hint { code { (folder.line(command!("backup list"))) } " lists the older ones too." }
     };
     Ok(Page::live(NavigationItem::Backups, "Backups", body))
 }

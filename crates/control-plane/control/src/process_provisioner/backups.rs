@@ -11,8 +11,8 @@ use strongroom_seal::write_atomically;
 use strongroom_wire::admin::HsmState;
 
 use super::{ProcessProvisioner, TaskResult, final_if_refused};
-use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::{Error, driver};
+use strongroom_wire::cure::DeploymentMode;
 use strongroom_wire::refusal::RefusalKind;
 
 impl BackupOperations for ProcessProvisioner {

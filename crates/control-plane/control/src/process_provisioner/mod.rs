@@ -1,4 +1,4 @@
-//! The provisioner of a control plane: it turns the API's tasks into changes of `region.json`, and reconciles.
+//! The provisioner of a control plane: it turns the API's tasks into changes of `region.json`, and has the planner carry them out.
 //!
 //! Each cluster is a directory like that of `up`. The cluster that `up` created is only observed.
 
@@ -28,7 +28,8 @@ use self::host_watch::{HostWatch, place_on};
 use crate::provisioner::ClusterProblems;
 use strongroom_description::{ClusterDescription, HsmDescription, PendingRemoval, SealSetting};
 use strongroom_kit::csr::ClusterRequest;
-use strongroom_provisioner::admin::{AdminClient, impairment};
+use strongroom_planner::{Command, impairment};
+use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::directory::{
     ClusterDir, Region, addresses, clusters, create_private_dir, markers,
 };
@@ -36,7 +37,7 @@ use strongroom_provisioner::driver::host_backup_key::RegionBackupKey;
 use strongroom_provisioner::driver::{
     AgentClient, EnrolledHost, HostRegistry, StartOutcome, supervisor,
 };
-use strongroom_provisioner::reconcile::Reconciler;
+use strongroom_provisioner::executor::RegionExecutor;
 use strongroom_provisioner::{Error, Progress, Result, certificates, driver};
 
 /// Ten times the longest silence of a running member.
@@ -169,11 +170,11 @@ impl ProcessProvisioner {
     ) -> TaskResult<()> {
         self.follow_hosts(cluster_dir, description)?;
         let silent = Progress::new(|_| {});
-        let mut reconciler = Reconciler::new(cluster_dir, &silent, false);
-        let started = reconciler.start(description);
-        let settled = started.and_then(|()| reconciler.reconcile_members(description));
+        let mut executor = RegionExecutor::new(cluster_dir, &silent);
+        let settled = executor.run(Command::Reconcile);
         let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
-        children.extend(reconciler.children.into_iter().map(|(_, child)| child));
+        children.extend(executor.children.into_iter().map(|(_, child)| child));
+        *description = cluster_dir.description()?;
         settled.map_err(Into::into)
     }
 
@@ -247,28 +248,22 @@ impl ProcessProvisioner {
         &self,
         cluster_dir: &ClusterDir,
     ) -> TaskResult<(AdminClient, StatusReply)> {
-        let hsms = cluster_dir.description()?.serving();
-        let mut why = ProvisionError::Transient("the cluster has no HSM".to_owned());
-        for hsm in &hsms {
-            let answers = driver::connect(cluster_dir, hsm).and_then(|mut admin| {
-                let status = admin.status()?;
-                Ok((admin, status))
-            });
-            match answers {
-                Ok((admin, status)) if status.state() == HsmState::Serving => {
+        let mut why = "the cluster has no HSM".to_owned();
+        for hsm in cluster_dir.description()?.serving() {
+            match driver::connect(cluster_dir, &hsm).and_then(|mut it| Ok((it.status()?, it))) {
+                Ok((status, _)) if status.is_contradicted => {
+                    why = format!("{} differs from the majority", hsm.hsm_id)
+                }
+                Ok((status, admin)) if status.state() == HsmState::Serving => {
                     return Ok((admin, status));
                 }
-                Ok((_, status)) => {
-                    why = ProvisionError::Transient(format!(
-                        "{} is {}",
-                        hsm.hsm_id,
-                        status.state().description()
-                    ));
+                Ok((status, _)) => {
+                    why = format!("{} is {}", hsm.hsm_id, status.state().description())
                 }
-                Err(e) => why = e.into(),
+                Err(e) => why = e.to_string(),
             }
         }
-        Err(why)
+        Err(ProvisionError::Transient(why))
     }
 }
 
@@ -496,7 +491,8 @@ impl Provisioner for ProcessProvisioner {
                             hsm.hsm_id,
                             status.state().description()
                         )),
-                        _ => impairment(&cluster_dir, &status)
+                        _ => impairment(&status)
+                            .map(|it| it.printed(&cluster_dir.cure_context()).message)
                             .map_or(HsmHealth::Healthy, HsmHealth::Impaired),
                     }
                 }

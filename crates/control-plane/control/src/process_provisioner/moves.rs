@@ -8,8 +8,8 @@ use strongroom_wire::admin::StatusReply;
 
 use super::{ProcessProvisioner, TaskResult};
 use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_planner::has_moved;
 use strongroom_provisioner::directory::{ClusterDir, Region, clusters};
-use strongroom_provisioner::reconcile::members;
 use strongroom_provisioner::{Result, driver};
 
 impl ProcessProvisioner {
@@ -78,10 +78,16 @@ pub(super) fn announce_addresses(
     if !is_cut_off || hsms.iter().all(|hsm| hsm.host.is_none()) {
         return;
     }
-    let responding = hsms.iter().zip(statuses).filter(|(_, status)| status.is_ok());
-    let responding: Vec<_> = responding.map(|(hsm, _)| hsm.clone()).collect();
-    if let Err(e) = members::update_addresses(cluster_dir, &responding) {
-        tracing::warn!("cannot tell the HSMs one another's addresses: {e}");
+    let responding =
+        hsms.iter().zip(statuses).filter_map(|(hsm, it)| Some((hsm, it.as_ref().ok()?)));
+    for (to, status) in responding.clone() {
+        for (moved, _) in responding.clone().filter(|(hsm, _)| has_moved(status, hsm)) {
+            if let Err(e) =
+                driver::connect(cluster_dir, to).and_then(|mut it| it.update_address(moved))
+            {
+                tracing::warn!("cannot tell the HSMs one another's addresses: {e}");
+            }
+        }
     }
 }
 

@@ -6,10 +6,10 @@ use strongroom_client::{Error, greet, identify};
 use strongroom_pki::{Certificate, calendar};
 use strongroom_provisioner::admin::{CLOCK_SKEW_SECONDS_MAX, clock_offset};
 use strongroom_provisioner::certificates::expiry;
+use strongroom_wire::cure::Procedure;
 use strongroom_wire::message::{ClusterPhase, HelloReply};
 
 use super::PROGRAM;
-use crate::cures::RENEW;
 use crate::doctor::report::{DoctorReport, Finding};
 
 /// Beyond this, the region's API refuses requests.
@@ -49,7 +49,11 @@ fn try_one(cluster: &ClusterConfig, server: &ServerAddress) -> Vec<Finding> {
         .and_then(|hsm| Certificate::from_der(&hsm.cluster_certificate).ok());
     for (name, certificate) in [(expiry::CUSTOMER_CA, ca), (expiry::CLUSTER, shown)] {
         let expiry = certificate.and_then(|certificate| expiry::warning(name, &certificate));
-        findings.extend(expiry.map(|what| Finding::warning("certificate chain", what, RENEW)));
+        findings.extend(
+            expiry.map(|what| {
+                Finding::warning("certificate chain", what, Procedure::RenewCertificates)
+            }),
+        );
     }
     for own in
         cluster.client_certificate.iter().flat_map(|own| expiry::read_chain(&own.certificate_file))
@@ -94,11 +98,13 @@ fn clock(hello: &HelloReply) -> Finding {
 
 /// The part at which a connection failed.
 fn refusal(error: Error) -> Vec<Finding> {
-    let chain = |why: String, remedy| vec![Finding::failed("certificate chain", why, remedy)];
+    let chain = |why: String, remedy: &str| vec![Finding::failed("certificate chain", why, remedy)];
     let signed = Finding::good("certificate chain", "signed by customerCA");
     let failure = error.trust_failure();
     match error {
-        Error::Trust(why) if failure == Some(TrustFailure::ClusterExpired) => chain(why, RENEW),
+        Error::Trust(why) if failure == Some(TrustFailure::ClusterExpired) => {
+            vec![Finding::failed("certificate chain", why, Procedure::RenewCertificates)]
+        }
         Error::Trust(why) if failure == Some(TrustFailure::Validity) => {
             vec![signed, Finding::failed("clock", why, SET_CLOCK)]
         }

@@ -6,11 +6,12 @@ use strongroom_client::config::{Config, ServerAddress, WorkloadCredential};
 use strongroom_client::pin::user_and_password;
 use strongroom_client::pkcs11::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
 use strongroom_client::{Call as _, Client, Error};
+use strongroom_wire::cure::Procedure;
 use strongroom_wire::message::{Attribute, ClusterInfoReply, FindObjects, Role, Template};
+use strongroom_wire::{advice, command};
 use zeroize::Zeroizing;
 
 use super::PROGRAM;
-use crate::cures::ADD_HSM;
 use crate::doctor::report::{DoctorReport, Finding, ONE_HSM};
 
 /// A person is waiting.
@@ -167,8 +168,7 @@ fn available(
                 "the HSM is cut off from most of the cluster's {hsms} HSMs: existing keys work for a limited time, and \
              none can be created"
             ),
-            "start the other HSMs, or let HSMs reach one another on port 2225; `strongroom recover` if they are lost for \
-             good",
+            advice!["start the other HSMs, or let HSMs reach one another on ", Procedure::PeerPort, "; ", command!("recover"), " if they are lost for good"],
         ));
     }
     let keys = match who {
@@ -188,7 +188,7 @@ fn available(
             "`cloudhsm-cli key list` shows your keys. To use another user's key, ask for: \
              `cloudhsm-cli key share`",
         ),
-        _ if hsms == 1 => Finding::warning(PART, ONE_HSM, ADD_HSM),
+        _ if hsms == 1 => Finding::warning(PART, ONE_HSM, Procedure::AddHsms),
         (Some(keys), _) => Finding::good(PART, format!("{keys} keys of {user}, on {hsms} HSMs")),
         (None, _) => Finding::good(PART, format!("{hsms} HSMs")),
     });

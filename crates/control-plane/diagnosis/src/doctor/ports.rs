@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use strongroom_client::config::ServerAddress;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
+use strongroom_wire::{advice, command};
 
 use super::ResolvedServer;
 use crate::doctor::report::{DoctorReport, Finding};
@@ -78,8 +79,12 @@ pub(crate) fn check(
     };
     let (silent, rejected) = (that(PortState::Silent), that(PortState::Closed));
 
-    let remedy = "start the HSM (`strongroom status` shows its state to its operator), or correct the \
-                  address in the configuration";
+    let remedy = advice![
+        "start the HSM (",
+        command!("status"),
+        " shows its state to its operator), or correct the \
+                  address in the configuration"
+    ];
     report.add(if closed.is_empty() {
         let reached = all().filter(|(.., answer)| **answer == PortState::Open).count();
         Finding::good("ports", format!("{reached} of {} are open", all().count()))

@@ -6,20 +6,24 @@ use strongroom_client::config::{ClusterConfig, Config, ConnectTarget};
 use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::certificates::expiry;
+use strongroom_provisioner::client_config;
 use strongroom_provisioner::directory::{ClusterDir, clusters};
 use strongroom_provisioner::driver::ServerClient;
-use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Error, Result, driver};
 use strongroom_region::api::RegionApi;
 use strongroom_region::{control, services};
 use strongroom_wire::admin::StatusReply;
+use strongroom_wire::cure::Advice;
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
+use strongroom_wire::{advice, command};
 
 use super::{IGNORED, hsms};
 use crate::doctor::report::{APPLIANCES, DoctorReport, Finding, KEYS, SERVICES};
 use crate::{appliances, cures, health, status};
 
-const SEE_STATUS: &str = "`strongroom status` shows each HSM";
+fn see_status() -> Advice {
+    advice![command!("status"), " shows each HSM"]
+}
 
 /// Reads the region file as the control plane does.
 pub(crate) fn check_file(cluster_dir: &ClusterDir, report: &mut DoctorReport) {
@@ -81,41 +85,41 @@ pub(crate) fn check_hsms(
     driver::in_parallel(&staying, probe);
     let statuses = driver::statuses(&cluster_dir, &staying);
     let newest = statuses.iter().flatten().max_by_key(|status| status.log_index);
+    report.context = cures::context(&cluster_dir, newest);
     if let Some(status) = newest {
         if let Some(problem) = crate::backups::returned_servers(&cluster_dir, status) {
-            report.add_problem(KEYS, problem, SEE_STATUS);
+            report.add_problem(KEYS, problem, see_status());
         }
-        for problem in health::of_credentials(&cluster_dir, status) {
-            report.add_problem(KEYS, problem, SEE_STATUS);
+        for problem in health::of_credentials(status) {
+            report.add_problem(KEYS, problem, see_status());
         }
         if let Some(standing) = status.appliance_standing() {
             report.add(match standing.is_appliances_only {
                 true => Finding::good(APPLIANCES, standing.summary()),
-                false => Finding::warning(APPLIANCES, standing.summary(), SEE_STATUS),
+                false => Finding::warning(APPLIANCES, standing.summary(), see_status()),
             });
         }
         let responding = staying.iter().zip(&statuses).filter(|it| it.1.is_ok()).map(|it| it.0);
         for problem in appliances::settings_problems(&cluster_dir, status, responding) {
-            report.add_problem(APPLIANCES, problem, SEE_STATUS);
+            report.add_problem(APPLIANCES, problem, see_status());
         }
         for (what, remedy) in expiry::admission_warnings(&cluster_dir, status) {
             report.add(Finding::warning("certificate chain", what, remedy));
         }
     }
+    for problem in health::critical(statuses.iter().flatten()) {
+        report.add_problem(KEYS, problem, see_status());
+    }
     let has_leader = statuses.iter().flatten().any(status::leads);
     for status in &statuses {
         let found = match status {
             Ok(status) => problems(&cluster_dir, status),
-            Err(error) => vec![Problem::new(
-                health::kind_of_error(error),
-                cures::fit_error(&cluster_dir, error, has_leader),
-            )],
-        };
-        for mut problem in found {
-            if let Some(newest) = newest {
-                problem.message = appliances::complete_cure(&cluster_dir, newest, &problem.message);
+            Err(error) => {
+                vec![Problem::new(health::kind_of_error(error), cures::of_error(error, has_leader))]
             }
-            report.add_problem(KEYS, problem, SEE_STATUS);
+        };
+        for problem in found {
+            report.add_problem(KEYS, problem, see_status());
         }
     }
     check_services(&cluster_dir, &description, &statuses, report);
@@ -124,7 +128,6 @@ pub(crate) fn check_hsms(
     let statuses = statuses.into_iter().chain(driver::statuses(&cluster_dir, &leaving));
     let hsms = staying.into_iter().chain(leaving);
     report.add_notes(status::problems_in(&cluster_dir, hsms.zip(statuses)));
-    report.fit_remedies(&cluster_dir);
 }
 
 /// The gateways and the API. Unlike an HSM's, their clients do not move on to another by themselves, so one that does not
@@ -144,7 +147,7 @@ fn check_services(
     for (hsm, status) in description.staying().iter().zip(statuses) {
         match status {
             Ok(status) => {
-                problems.extend(health::of_server_gateways(cluster_dir, status));
+                problems.extend(health::of_server_gateways(status));
                 problems.extend(health::of_gateway_set_up(cluster_dir, description, hsm, status));
             }
             Err(_) if has_gateways => problems.push(outage(format!(
@@ -158,7 +161,7 @@ fn check_services(
         report.add(Finding::good(SERVICES, "all answer"));
     }
     for problem in problems {
-        report.add_problem(SERVICES, problem, SEE_STATUS);
+        report.add_problem(SERVICES, problem, see_status());
     }
 }
 
@@ -168,7 +171,9 @@ pub(crate) fn check_hsm(
     hsm: &HsmDescription,
 ) -> Vec<strongroom_console::Finding> {
     let mut report = DoctorReport::default();
-    match driver::status(cluster_dir, hsm) {
+    let status = driver::status(cluster_dir, hsm);
+    report.context = cures::context(cluster_dir, status.as_ref().ok());
+    match status {
         Err(error @ Error::NotRunning(_)) => {
             let what = format!("{error}; {}", control::how_to_start(cluster_dir));
             report.add(Finding::failed("ports", what, "read the HSM's log to see why it stopped"));
@@ -196,12 +201,11 @@ pub(crate) fn check_hsm(
             for problem in problems(cluster_dir, &status) {
                 report.add_problem(KEYS, problem, "");
             }
-            for problem in health::of_server_gateways(cluster_dir, &status) {
+            for problem in health::of_server_gateways(&status) {
                 report.add_problem(SERVICES, problem, "");
             }
         }
     }
-    report.fit_remedies(cluster_dir);
     report.for_console()
 }
 
@@ -212,9 +216,9 @@ fn problems(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Problem> {
     let id = &status.hsm_id;
     // An HSM's warnings are its own view, so they get its name.
     for problem in &mut problems {
-        let is_own = |warning: &String| cures::fit(cluster_dir, warning) == problem.message;
-        if status.warnings.iter().any(is_own) && !problem.message.starts_with(id) {
-            problem.message = format!("{id}: {}", problem.message);
+        let is_own = status.warnings.contains(&problem.message);
+        if is_own && !problem.message.starts_with(id) {
+            *problem = problem.with_message(advice![format!("{id}: "), problem.advice()]);
         }
     }
     problems

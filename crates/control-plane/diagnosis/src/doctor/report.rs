@@ -2,11 +2,10 @@
 
 use serde_json::json;
 use strongroom_console::StatusLevel;
-use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::{Error, Progress, Result};
+use strongroom_wire::cure::{Advice, CureContext};
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
 
-use crate::cures;
 use crate::names::problem_json;
 
 /// The checks, in order.
@@ -45,7 +44,7 @@ pub(crate) struct Finding {
     part: &'static str,
     verdict: Verdict,
     what: String,
-    remedy: String,
+    remedies: Vec<Advice>,
 }
 
 impl Finding {
@@ -57,24 +56,30 @@ impl Finding {
         Self { verdict: self.verdict.min(Verdict::Warning), ..self }
     }
 
+    fn remedy(&self, context: &CureContext) -> String {
+        let printed =
+            self.remedies.iter().filter(|it| !it.text.is_empty()).map(|it| it.print(context));
+        printed.collect::<Vec<_>>().join("; ")
+    }
+
     pub(crate) fn good(part: &'static str, what: impl Into<String>) -> Self {
-        Self { part, verdict: Verdict::Good, what: what.into(), remedy: String::new() }
+        Self { part, verdict: Verdict::Good, what: what.into(), remedies: Vec::new() }
     }
 
     pub(crate) fn warning(
         part: &'static str,
         what: impl Into<String>,
-        remedy: &'static str,
+        remedy: impl Into<Advice>,
     ) -> Self {
-        Self { part, verdict: Verdict::Warning, what: what.into(), remedy: remedy.to_owned() }
+        Self { part, verdict: Verdict::Warning, what: what.into(), remedies: vec![remedy.into()] }
     }
 
     pub(crate) fn failed(
         part: &'static str,
         what: impl Into<String>,
-        remedy: &'static str,
+        remedy: impl Into<Advice>,
     ) -> Self {
-        Self { part, verdict: Verdict::Failed, what: what.into(), remedy: remedy.to_owned() }
+        Self { part, verdict: Verdict::Failed, what: what.into(), remedies: vec![remedy.into()] }
     }
 }
 
@@ -84,6 +89,8 @@ pub struct DoctorReport {
     findings: Vec<Finding>,
     /// The other problems that `status` shows. They stand below [`KEYS`], and change no verdict.
     notes: Vec<Problem>,
+    /// The cluster that its cures are for, once its directory is found.
+    pub(crate) context: CureContext,
 }
 
 impl DoctorReport {
@@ -97,15 +104,13 @@ impl DoctorReport {
             *known = finding;
         } else if known.verdict == Verdict::Good || finding.verdict != Verdict::Good {
             known.verdict = known.verdict.max(finding.verdict);
-            for (text, more) in
-                [(&mut known.what, finding.what), (&mut known.remedy, finding.remedy)]
-            {
-                if text.is_empty() {
-                    *text = more;
-                } else if !text.contains(&more) {
-                    *text += &format!("; {more}");
-                }
+            if known.what.is_empty() {
+                known.what = finding.what;
+            } else if !known.what.contains(&finding.what) {
+                known.what += &format!("; {}", finding.what);
             }
+            let new = finding.remedies.into_iter().filter(|it| !known.remedies.contains(it));
+            known.remedies.extend(new.collect::<Vec<_>>());
         }
     }
 
@@ -114,8 +119,9 @@ impl DoctorReport {
         &mut self,
         part: &'static str,
         problem: Problem,
-        remedy: &'static str,
+        remedy: impl Into<Advice>,
     ) {
+        let problem = problem.printed(&self.context);
         self.add(match problem.severity() {
             Severity::Notice => Finding::good(part, problem.message),
             Severity::Warning => Finding::warning(part, problem.message, remedy),
@@ -134,13 +140,6 @@ impl DoctorReport {
         self.notes = problems;
     }
 
-    /// Completes the commands in the remedies for this cluster.
-    pub(crate) fn fit_remedies(&mut self, cluster_dir: &ClusterDir) {
-        for finding in &mut self.findings {
-            finding.remedy = cures::fit(cluster_dir, &finding.remedy);
-        }
-    }
-
     /// Prints it. A part that was not checked gets a dash.
     pub fn print(&self, json: bool, output: &Progress) {
         let parts = PARTS
@@ -153,7 +152,7 @@ impl DoctorReport {
                 .map(|(part, found)| {
                     let found = found.map(|found| {
                         let verdict = found.verdict.name();
-                        json!({ "part": part, "verdict": verdict, "what": found.what, "remedy": found.remedy })
+                        json!({ "part": part, "verdict": verdict, "what": found.what, "remedy": found.remedy(&self.context) })
                     });
                     let mut object = found.unwrap_or_else(|| json!({ "part": part, "verdict": "unknown" }));
                     if part == KEYS {
@@ -171,8 +170,10 @@ impl DoctorReport {
                 }
                 None => output.line(format_args!("-     {part}")),
             }
-            if let Some(found) = found.filter(|it| !it.remedy.is_empty()) {
-                output.line(format_args!("      → {}", found.remedy));
+            if let Some(remedy) =
+                found.map(|it| it.remedy(&self.context)).filter(|it| !it.is_empty())
+            {
+                output.line(format_args!("      → {remedy}"));
             }
             for note in self.notes.iter().filter(|_| part == KEYS) {
                 output.line(format_args!("      ! {}", note.message));
@@ -181,7 +182,9 @@ impl DoctorReport {
     }
 
     pub(crate) fn for_console(self) -> Vec<strongroom_console::Finding> {
-        let shown = |Finding { part, verdict, what, remedy }| {
+        let shown = |finding: Finding| {
+            let (remedy, Finding { part, verdict, what, .. }) =
+                (finding.remedy(&self.context), finding);
             let tone = match verdict {
                 Verdict::Good => StatusLevel::Good,
                 Verdict::Warning => StatusLevel::Warning,

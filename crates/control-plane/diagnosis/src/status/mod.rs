@@ -9,14 +9,15 @@ use strongroom_hsm::mode_name;
 use strongroom_monitoring::cluster_backups;
 use strongroom_planner::{is_member, mismatches};
 use strongroom_provisioner::directory::{ClusterDir, OwnerDir};
-use strongroom_provisioner::driver::OperatorCommands;
 use strongroom_provisioner::driver::in_parallel;
 use strongroom_provisioner::{Error, Progress, Result, driver};
 use strongroom_region::control;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::backup::BackupReport;
+use strongroom_wire::cure::{Advice, Procedure};
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
 use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole};
+use strongroom_wire::{advice, command};
 
 use crate::health::{ClientView, FILE_SEAL};
 use crate::member_cures::{MemberState, unfinished_commands};
@@ -52,9 +53,9 @@ struct ClusterStatus<'a> {
 pub struct StatusReport {
     /// For programs.
     pub json: Value,
-    /// Every HSM answers, and nothing has an outage.
+    /// Every HSM answers, nothing has an outage, and no problem is critical.
     pub is_well: bool,
-    /// Besides, the cluster is active and has a leader, every HSM serves, and none is leaving.
+    /// Every HSM answers, nothing has an outage, the cluster is active and has a leader, every HSM serves, and none is leaving.
     pub is_ready: bool,
 }
 
@@ -84,10 +85,12 @@ pub fn report(
         status.state() == HsmState::Serving
             && (status.witness || status.phase() == ClusterPhase::Active)
     };
+    // A health check must not restart an HSM whose seal is broken.
     let is_ready = is_well
         && cluster.leader().is_some()
         && description.hsms.iter().all(|hsm| hsm.leaving.is_none())
         && found.iter().all(|found| found.status.as_ref().is_ok_and(serves));
+    let is_well = is_well && cluster.critical_problems().is_empty();
     StatusReport { json: cluster.to_json(cluster_dir, description), is_well, is_ready }
 }
 
@@ -136,11 +139,9 @@ impl HsmStatus {
         client: ClientView,
     ) -> Self {
         let problems = match &status {
-            Ok(status) => [
-                health::of_hsm(cluster_dir, status),
-                health::of_server_gateways(cluster_dir, status),
-            ]
-            .concat(),
+            Ok(status) => {
+                [health::of_hsm(cluster_dir, status), health::of_server_gateways(status)].concat()
+            }
             Err(_) => health::of_silent_hsm(cluster_dir, &hsm),
         };
         Self { hsm, status, client, problems }
@@ -157,6 +158,10 @@ impl<'a> ClusterStatus<'a> {
 
     fn problems(&self) -> impl Iterator<Item = &Problem> {
         self.found.iter().flat_map(|found| &found.problems).chain(&self.services)
+    }
+
+    fn critical_problems(&self) -> Vec<Problem> {
+        health::critical(self.found.iter().filter_map(|found| found.status.as_ref().ok()))
     }
 
     /// The HSM that leads, if one that leads was found.
@@ -197,7 +202,7 @@ impl<'a> ClusterStatus<'a> {
     }
 
     fn member(&self, hsm_id: &str) -> Option<&MemberStatus> {
-        self.best?.members.iter().find(|member| member.hsm_id == hsm_id)
+        self.best?.member(hsm_id)
     }
 
     /// The HSM's role, as the leader sees it.
@@ -238,28 +243,17 @@ impl<'a> ClusterStatus<'a> {
             .collect()
     }
 
-    /// Why an HSM does not respond. `replace` cures only a member, and needs a leader.
-    fn describe_error(
-        &self,
-        cluster_dir: &ClusterDir,
-        hsm: &HsmDescription,
-        error: &Error,
-    ) -> String {
-        let is_replaceable = self.leader().is_some() && self.member(&hsm.hsm_id).is_some();
-        self.complete_cure(cluster_dir, cures::fit_error(cluster_dir, error, is_replaceable))
-    }
-
-    fn complete_cure(&self, cluster_dir: &ClusterDir, message: String) -> String {
-        self.best
-            .map(|best| appliances::complete_cure(cluster_dir, best, &message))
-            .unwrap_or(message)
+    fn describe_error(&self, hsm: &HsmDescription, error: &Error) -> Advice {
+        cures::of_error(error, self.leader().is_some() && self.member(&hsm.hsm_id).is_some())
     }
 
     /// All that the operator should know, each message once, the most urgent first.
     fn all_problems(&self, cluster_dir: &ClusterDir) -> Vec<Problem> {
         // That is one HSM's view. The cluster's is in `cluster_problems`.
         let reported = self.problems().filter(|it| it.kind() != ProblemKind::NoLeader);
-        let mut problems: Vec<_> = reported.cloned().collect();
+        // They come first, and so displace the same messages as warnings.
+        let mut problems = self.critical_problems();
+        problems.extend(reported.cloned());
         let outdated = self.directory_problem(cluster_dir);
         // The other cures need a current directory.
         let is_current = outdated.is_none();
@@ -269,9 +263,8 @@ impl<'a> ClusterStatus<'a> {
         }
         problems.extend(self.cluster_problems(cluster_dir, is_current));
         problems.extend(health::of_backup_key(cluster_dir));
-        for problem in &mut problems {
-            problem.message = self.complete_cure(cluster_dir, std::mem::take(&mut problem.message));
-        }
+        let context = cures::context(cluster_dir, self.best);
+        problems.iter_mut().for_each(|it| *it = it.printed(&context));
         problems.sort_by(|a, b| a.message.cmp(&b.message));
         problems.dedup_by(|a, b| a.message == b.message);
         urgency::sort(&mut problems);
@@ -280,21 +273,18 @@ impl<'a> ClusterStatus<'a> {
 
     /// Whether the directory's servers are no longer the cluster's, or may not be.
     fn directory_problem(&self, cluster_dir: &ClusterDir) -> Option<Problem> {
-        let cluster_dir = &OwnerDir::of(cluster_dir)?;
+        OwnerDir::of(cluster_dir)?;
         let Some(best) = self.best else {
-            let is_of_appliances =
-                cluster_dir.find().ok().flatten().is_some_and(|it| it.appliances_only);
-            let options =
-                if is_of_appliances { " --appliance IMAGE --machine HASH…" } else { "" };
-            let message = format!(
-                "no server's HSM responds. If all are lost for good, `strongroom restore FILE SERVER…{options}` brings a backup onto \
-                 empty servers. {}",
-                mismatches::replaced_servers_cure(&cluster_dir.dir_option())
-            );
+            let message = advice![
+                "no server's HSM responds. If all are lost for good, ",
+                command!("restore FILE SERVER… --kit KIT --dir NEW"),
+                " brings a backup onto empty servers. ",
+                mismatches::replaced_servers_cure(),
+            ];
             return Some(Problem::new(ProblemKind::NoServerResponds, message));
         };
         let hsms: Vec<_> = self.found.iter().map(|found| found.hsm.clone()).collect();
-        mismatches::unknown_servers(&hsms, best, &cluster_dir.dir_option())
+        mismatches::unknown_servers(&hsms, best)
             .map(|it| Problem::new(ProblemKind::DirectoryOutdated, it))
     }
 
@@ -312,7 +302,7 @@ impl<'a> ClusterStatus<'a> {
             problems.extend(MemberState { cluster_dir, hsm, status, role, best }.cure());
         }
         if let Err(e) = &found.status {
-            let message = self.describe_error(cluster_dir, &found.hsm, e);
+            let message = self.describe_error(&found.hsm, e);
             problems.push(Problem::new(health::kind_of_error(e), message));
         }
         problems
@@ -321,7 +311,7 @@ impl<'a> ClusterStatus<'a> {
     fn cluster_problems(&self, cluster_dir: &ClusterDir, is_current: bool) -> Vec<Problem> {
         let Some(best) = self.best else { return Vec::new() };
         let mut problems = unfinished_commands(cluster_dir, best);
-        problems.extend(health::of_credentials(cluster_dir, best));
+        problems.extend(health::of_credentials(best));
         for request in &best.waiting {
             let (id, fingerprint) = (&request.hsm_id, hex(&request.fingerprint));
             let message =
@@ -331,11 +321,11 @@ impl<'a> ClusterStatus<'a> {
         let known = self.found.iter().filter_map(|found| found.status.as_ref().ok());
         let known = known.filter(|status| !status.witness).map(|status| status.level_known);
         if let Some(known) = known.min().filter(|known| *known > best.level && is_member(best)) {
-            let message = format!(
-                "the cluster's log is at level {}, and all HSMs support level {known}: {} switches to it",
-                best.level,
-                OperatorCommands::of(cluster_dir).raise_level()
+            let cause = format!(
+                "the cluster's log is at level {}, and all HSMs support level {known}: ",
+                best.level
             );
+            let message = advice![cause, Procedure::RaiseLevel, " switches to it"];
             problems.push(Problem::new(ProblemKind::UpgradePending, message));
         }
         // Zones mean nothing if all HSMs run on this machine, as with `up`.
@@ -345,7 +335,7 @@ impl<'a> ClusterStatus<'a> {
         }
         if !self.has_any_leader() && is_current && !best.members.is_empty() {
             problems.push(
-                Problem::new(ProblemKind::NoLeader, cures::no_leader(cluster_dir))
+                Problem::new(ProblemKind::NoLeader, cures::no_leader())
                     .with_severity(Severity::Outage),
             );
         }
@@ -414,6 +404,7 @@ impl<'a> ClusterStatus<'a> {
                 "log-index": status.log_index,
                 "state-digest": (!status.state_digest.is_empty())
                     .then(|| hex(&status.state_digest)),
+                "compared-at": (status.compared_at > 0).then_some(status.compared_at),
                 "objects": status.objects,
                 "users": status.users,
                 "connections": status.connections,
@@ -516,7 +507,7 @@ impl<'a> ClusterStatus<'a> {
             Err(e) => output.line(format_args!(
                 "  {}: {}",
                 place.trim_end(),
-                self.describe_error(cluster_dir, &found.hsm, e)
+                self.describe_error(hsm, e).print(&cures::context(cluster_dir, self.best))
             )),
             Ok(status) => {
                 let lag = self

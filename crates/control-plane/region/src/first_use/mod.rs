@@ -18,7 +18,7 @@ use cryptoki::types::AuthPin;
 use strongroom_provisioner::directory::{
     FIRST_SIGNATURE_FILE, Region, StoredSecret, create_private_dir,
 };
-use strongroom_provisioner::reconcile::users;
+use strongroom_provisioner::users;
 use strongroom_provisioner::{Error, Progress, Result};
 use strongroom_seal::write_atomically;
 

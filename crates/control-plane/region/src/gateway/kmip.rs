@@ -7,6 +7,7 @@ use strongroom_protocols::server::{PORT_KMIP, PORT_KMIP_METRICS};
 use strongroom_provisioner::directory::{ClusterDir, write_json};
 use strongroom_provisioner::driver::GatewayListeners;
 use strongroom_provisioner::{Error, Progress, Result, usage};
+use strongroom_wire::cure;
 
 use super::LocalGateway;
 use crate::control;
@@ -52,8 +53,8 @@ pub(crate) fn start(
     };
     start().map_err(Error::starting("the KMIP gateway"))?;
     progress.step(format_args!(
-        "KMIP listens on {listen}; add a client with `strongroom kmip client add NAME --out DIR{}`",
-        cluster_dir.dir_option()
+        "KMIP listens on {listen}; add a client with {}",
+        cure!(cluster_dir, "kmip client add NAME --out DIR")
     ));
     Ok(())
 }

@@ -6,10 +6,12 @@ use strongroom_control::RegionAccess;
 use strongroom_description::{ClusterDescription, GatewayKind};
 use strongroom_kms::AccountOwner;
 use strongroom_protocols::server::PORT_GATEWAY;
+use strongroom_provisioner::client_config;
 use strongroom_provisioner::directory::{ClusterDir, KeyFiles, OwnerDir, Region, write_json};
 use strongroom_provisioner::driver::GatewayListeners;
-use strongroom_provisioner::reconcile::{client_config, members};
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::{Error, Progress, Result, certificates, usage};
+use strongroom_wire::cure;
 
 use super::LocalGateway;
 use crate::control;
@@ -30,13 +32,12 @@ pub(crate) fn start(
 ) -> Result {
     let Some([plain, tls, metrics]) = ports(description) else { return Ok(()) };
     let has_level_0 = || {
-        members::connect_to_leader(region, &description.serving())
-            .is_ok_and(|(_, status)| status.level == 0)
+        connect_to_leader(region, &description.serving()).is_ok_and(|(_, status)| status.level == 0)
     };
     if !gateway(region).state_file().exists() && has_level_0() {
         progress.step(format_args!(
-            "! the KMS API was not started: it needs `strongroom upgrade --raise{}`, and then `up` again",
-            region.dir_option()
+            "! the KMS API was not started: it needs {}, and then `up` again",
+            cure!(region, "upgrade --raise")
         ));
         return Ok(());
     }

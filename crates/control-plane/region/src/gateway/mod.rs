@@ -20,9 +20,11 @@ use strongroom_provisioner::directory::{
     ClusterDir, Login, StoredSecret, create_private_dir, read_json, write_json,
 };
 use strongroom_provisioner::driver::{GatewayDirectory, GatewayListeners, GatewayLogin};
-use strongroom_provisioner::reconcile::users;
 use strongroom_provisioner::service_health::list_locked_crypto_users;
+use strongroom_provisioner::users;
 use strongroom_provisioner::{Error, Progress, Result, usage};
+use strongroom_wire::command;
+use strongroom_wire::cure::Advice;
 use strongroom_wire::health::{Problem, ProblemKind};
 use zeroize::Zeroizing;
 
@@ -60,13 +62,12 @@ impl<'a> LocalGateway<'a> {
     /// Gives `open` the `user:password`, unless the cluster has refused that before.
     pub fn log_in<T>(self, open: impl FnOnce(Zeroizing<String>) -> Result<T>) -> Result<T> {
         let missing = || {
-            let (name, option) = (
-                self.kind.command().to_uppercase(),
-                if self.kind == GatewayKind::Kmip { " --kmip" } else { "" },
-            );
+            let up =
+                command!("up").with_arguments((self.kind == GatewayKind::Kmip).then_some("--kmip"));
+            let up = up.print(&self.cluster_dir.region().cure_context());
             usage!(
-                "this region has no {name} user: `strongroom up{option}{}` creates one",
-                self.cluster_dir.region().dir_option()
+                "this region has no {} user: {up} creates one",
+                self.kind.command().to_uppercase()
             )
         };
         let state = self.state()?.ok_or_else(missing)?;
@@ -164,7 +165,7 @@ impl<'a> LocalGateway<'a> {
                 let errors = strongroom_hsm::final_errors(&self.log_file())?;
                 Some(Problem::new(
                     ProblemKind::GatewayDown,
-                    format!("{} has failed: {errors}", self.kind.title()),
+                    Advice::from_released(&format!("{} has failed: {errors}", self.kind.title())),
                 ))
             };
             return Vec::from_iter(self.password().check().err().map(problem).or_else(crash));
@@ -177,7 +178,10 @@ impl<'a> LocalGateway<'a> {
             .unwrap_or_default()
             .into_iter()
             .zip(kinds)
-            .map(|((severity, message), kind)| Problem { severity, message, kind })
+            .map(|((severity, message), kind)| {
+                Problem { severity, kind, ..Problem::default() }
+                    .with_message(Advice::from_released(&message))
+            })
             .collect()
     }
 

@@ -9,12 +9,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use crate::comparison::{self, ReplicaComparer, ReplicaComparison};
 use strongroom_audit::uses::UseBlock;
 use strongroom_store::audit::{ChangeRecord, Checkpoint, PruneRequest, Record, StoredRange};
 use strongroom_store::{LogRow, RootSecrets, WriteBatch};
 use strongroom_vault::level::ALLOWS_FOR_LOST_ENTRIES;
 use strongroom_vault::{Command, Entry, NodeId, ReplicationError, Replicator, SharedState, State};
 use strongroom_wire::limits::LOG_ENTRIES_CUT_MIN;
+use strongroom_wire::peer::{self, LogPositionReply, LogPositionRequest};
 use strongroom_wire::peer::{PeerMember, PeerReply, PeerRequest};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -125,6 +127,7 @@ impl Node {
             })
         };
         let overlay = Arc::new(WriteOverlay::default());
+        let is_simulated = matches!(options.storage, crate::StorageExecutor::Task(_));
         let storage =
             Storage::start(disk, options.storage, delays.clone(), overlay.clone(), fatal.clone());
         let storage = Arc::new(storage?);
@@ -139,6 +142,7 @@ impl Node {
             keys: secrets.map(|secrets| LogKeys::new(secrets, boot)).transpose()?,
             proposals,
             contacts: PeerContacts::default(),
+            comparer: ReplicaComparer::new(options.was_contradicted, is_simulated),
             catch_up: CatchUpTracker::new(options.clock.clone()),
             distances: PeerDistances::default(),
             delays,
@@ -186,6 +190,9 @@ impl Node {
             tokio::spawn(log_expiry::run(shared.clone(), raft.clone(), log.clone())),
             tokio::spawn(ElectionDriver::new(shared.clone(), raft.clone(), log.clone()).run()),
         ];
+        if shared.keys.is_some() {
+            tasks.push(tokio::spawn(comparison::run(shared.clone(), raft.clone())));
+        }
         if options.manage_membership {
             tasks.push(tokio::spawn(voter_selection::run(shared.clone(), raft.clone(), kept)));
         }
@@ -396,6 +403,30 @@ impl Node {
     /// unrecorded.
     pub fn append_use_records(&self, block: impl Into<UseBlock>) -> Result<(), ReplicationError> {
         self.shared.storage.append_uses(block.into())
+    }
+
+    /// Whether its state is that of the other members.
+    #[must_use]
+    pub fn comparison(&self) -> ReplicaComparison {
+        self.shared.comparer.result()
+    }
+
+    /// Its part of the answer to another member's survey.
+    #[must_use]
+    pub fn survey(&self, request: &LogPositionRequest) -> LogPositionReply {
+        let digest = self.shared.keys.as_ref().map(|_| self.shared.comparer.answer(request));
+        let (status, state) = (self.status(), self.shared.state.read());
+        LogPositionReply {
+            last: Some(peer::LogId { term: status.last_term, leader: 0, index: status.last_log }),
+            applied: state.applied().0,
+            applied_ms: state.time_ms(),
+            cut_off_ms: status
+                .contact
+                .cut_off_for()
+                .map_or(0, |it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX).max(1)),
+            digest,
+            ..LogPositionReply::default()
+        }
     }
 
     /// Whether the disk is full. The node neither votes nor acknowledges then, and counts as cut off.

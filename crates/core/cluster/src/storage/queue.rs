@@ -86,6 +86,7 @@ impl WriteQueue {
             | DiskJob::Audit(..)
             | DiskJob::Flush(_)
             | DiskJob::Snapshot(_)
+            | DiskJob::OptionalSnapshot(_)
             | DiskJob::Install(..) => self.urgent = true,
         }
         self.work.push_back(work);

@@ -38,6 +38,8 @@ pub(crate) enum DiskJob {
     Flush(oneshot::Sender<()>),
     /// Reads the state as it is on disk.
     Snapshot(oneshot::Sender<Option<SnapshotSource>>),
+    /// The same, but a failure does not end the node.
+    OptionalSnapshot(oneshot::Sender<Option<SnapshotSource>>),
     /// Replaces the state with a snapshot.
     Install(LogPosition, IncomingSnapshot, oneshot::Sender<InstalledSnapshot>),
 }
@@ -50,7 +52,14 @@ impl DiskJob {
 
     /// Whether all earlier work must be written first.
     pub(super) fn needs_all(&self) -> bool {
-        matches!(self, Self::Audit(..) | Self::Flush(_) | Self::Snapshot(_) | Self::Install(..))
+        matches!(
+            self,
+            Self::Audit(..)
+                | Self::Flush(_)
+                | Self::Snapshot(_)
+                | Self::OptionalSnapshot(_)
+                | Self::Install(..)
+        )
     }
 }
 
@@ -122,7 +131,7 @@ impl Transaction {
                 self.all_done.push(done);
                 return None;
             }
-            DiskJob::Snapshot(_) | DiskJob::Install(..) => {
+            DiskJob::Snapshot(_) | DiskJob::OptionalSnapshot(_) | DiskJob::Install(..) => {
                 if self.written {
                     return Some(work);
                 }

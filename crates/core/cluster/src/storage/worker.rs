@@ -243,6 +243,7 @@ fn work_alone(disk: &mut dyn Disk, work: &mut Option<DiskJob>) -> Result<(), Dis
     }
     match work.take() {
         Some(DiskJob::Snapshot(done)) => drop(done.send(disk.snapshot()?)),
+        Some(DiskJob::OptionalSnapshot(done)) => drop(done.send(disk.snapshot().ok().flatten())),
         Some(DiskJob::Install(_, _, done)) => {
             drop(done.send(installed.map(|state| (state, disk.log_state()))))
         }

@@ -10,13 +10,14 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use cryptoki_sys::{CKR_FUNCTION_FAILED, CKR_PIN_LOCKED};
 use strongroom_vault::trust::VerifiedBinding;
 use strongroom_vault::{
-    Action, Actor, Command, LoginId, Principal, Refusal, Role, State, User, UserId, WaitCondition,
+    Action, Actor, ClientId, Command, Entry, LoginId, Principal, Refusal, Role, State, User,
+    UserId, WaitCondition,
 };
 use strongroom_wire::limits;
 use strongroom_wire::message::{self, Login};
@@ -55,8 +56,9 @@ enum ProposalState {
 struct PendingLogin {
     login: PartitionLogin,
     proposal: ProposalState,
-    /// Its place in the order of opening.
+    /// Its place in the order of opening. With `client`, it is the idempotency key of its adoption.
     sequence: u64,
+    client: ClientId,
 }
 
 /// What a caller waits for if another thread is merging already. That takes a commit for each login.
@@ -74,6 +76,7 @@ pub(crate) struct PartitionLogins {
     failures: Mutex<BTreeMap<UserId, (u64, u32)>>,
     logins: Mutex<HashMap<LoginId, PendingLogin>>,
     next_sequence: AtomicU64,
+    client: OnceLock<ClientId>,
     /// The login whose adoption awaits its answer.
     adopting: Mutex<Option<LoginId>>,
     /// Whether there is anything to settle: read by every login. It stays set during a merge.
@@ -103,7 +106,8 @@ impl PartitionLogins {
             counters,
             failures: Mutex::new(failures),
             logins: Mutex::default(),
-            next_sequence: AtomicU64::new(0),
+            next_sequence: AtomicU64::new(1),
+            client: OnceLock::new(),
             adopting: Mutex::default(),
             unsettled,
             settling: AtomicBool::new(false),
@@ -120,10 +124,10 @@ impl PartitionLogins {
     }
 
     /// The logins to merge. Their ids are random, and the simulation needs an order that it can repeat.
-    fn oldest_first(&self) -> Vec<(LoginId, PartitionLogin)> {
+    fn oldest_first(&self) -> Vec<(LoginId, PendingLogin)> {
         let mut logins: Vec<_> = lock(&self.logins).iter().map(|(id, it)| (*id, *it)).collect();
         logins.sort_unstable_by_key(|(_, pending)| pending.sequence);
-        logins.into_iter().map(|(id, pending)| (id, pending.login)).collect()
+        logins
     }
 
     /// Forgets a login. Returns true if that has ended it; otherwise the caller closes it in the cluster.
@@ -212,7 +216,8 @@ impl PartitionLogins {
 
     pub(crate) fn open(&self, login: PartitionLogin) -> Result<LoginId, Error> {
         let id = LoginId(u64::from_le_bytes(crate::random()?) | LoginId::CUT_OFF_BIT);
-        let mut logins = lock(&self.logins);
+        let fresh = ClientId(crate::random()?);
+        let (client, mut logins) = (*self.client.get_or_init(|| fresh), lock(&self.logins));
         if logins.len() >= LOGINS_MAX {
             bail!(
                 CKR_FUNCTION_FAILED,
@@ -220,7 +225,10 @@ impl PartitionLogins {
             );
         }
         let sequence = self.next_sequence.fetch_add(1, Ordering::Relaxed);
-        logins.insert(id, PendingLogin { login, proposal: ProposalState::NotProposed, sequence });
+        logins.insert(
+            id,
+            PendingLogin { login, proposal: ProposalState::NotProposed, sequence, client },
+        );
         self.unsettled.store(true, Ordering::Release);
         Ok(id)
     }
@@ -291,15 +299,15 @@ impl Engine {
             let failures = lock(&self.partition_logins.failures);
             failures.iter().map(|(user, (epoch, count))| (*user, *epoch, *count)).collect()
         };
-        // First, so that a good login forgives them as it would have. If the answer is lost they count twice, up to the
-        // lock: never less than there were.
+        // If the answer is lost they count twice, up to the lock: never less than there were.
         if !failures.is_empty() {
             self.propose_own(Command::MergeFailures { failures: failures.clone() })?;
             self.partition_logins.subtract(&failures)?;
             self.partition_logins.settled.notify();
         }
         let logins = self.partition_logins.oldest_first();
-        for (id, PartitionLogin { user, epoch, client_key, verified }) in logins {
+        for (id, PendingLogin { login, sequence, client, .. }) in logins {
+            let PartitionLogin { user, epoch, client_key, verified } = login;
             if !self.partition_logins.begin_adoption(id) {
                 continue;
             }
@@ -315,7 +323,14 @@ impl Engine {
                 }
                 None => Command::AdoptLogin { login: id, user, epoch, client_key },
             };
-            match self.propose_own(adopt) {
+            let (time_ms, entry) = ((self.clock)(), Entry::of_system(adopt));
+            match self.propose(Entry {
+                time_ms,
+                client,
+                sequence,
+                lowest_unanswered: sequence,
+                ..entry
+            }) {
                 Ok(_) => {}
                 // The client learns at its next request that the login is gone.
                 Err(Error::Refused(refusal)) => {

@@ -7,6 +7,7 @@ use strongroom_vault::trust::GATEWAY_USERS;
 use strongroom_vault::{Role, State};
 use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::ownership::{AccessList, GatewayUser, KitOrigin, KitRotation, Ownership};
+use strongroom_wire::{advice, command};
 
 use crate::workload::management::binding_info;
 
@@ -85,9 +86,11 @@ pub fn earlier_access(state: &State, ownership: &Ownership) -> Vec<Problem> {
     if !servers.is_empty() {
         let message = format!(
             "a copy of the disk of {} from before `kit rotate` can still rejoin, if its seal opens. If somebody may have \
-             one, run `strongroom replace NAME --force` for that server",
+             one, run ",
             servers.join(", ")
         );
+        let name = if let [only] = &servers[..] { only } else { "NAME" };
+        let message = advice![message, command!("replace {} --force", name), " for that server"];
         found.push(Problem::new(ProblemKind::EarlierAccess, message));
     }
     let kinds = [
@@ -97,12 +100,16 @@ pub fn earlier_access(state: &State, ownership: &Ownership) -> Vec<Problem> {
     ];
     let kinds: Vec<_> =
         kinds.into_iter().filter_map(|(kind, exists)| exists.then_some(kind)).collect();
-    if !kinds.is_empty() {
+    if !kinds.is_empty() && ownership.former_identity.is_some() {
         let message = format!(
-            "the cluster has ways in that `kit rotate` does not replace: {}. Check that you know each: `strongroom kit \
-             rotate --dry-run` lists them",
+            "the cluster has ways in that `kit rotate` does not replace: {}. Check that you know each: ",
             kinds.join("; ")
         );
+        let message = advice![
+            message,
+            command!("kit rotate --finish"),
+            " lists them, asks, and ends this notice"
+        ];
         found.push(Problem::new(ProblemKind::EarlierAccess, message));
     }
     found
@@ -119,9 +126,15 @@ fn earlier_kit(ownership: &Ownership) -> Option<Problem> {
             "it is not recorded whether the recovery kit has earlier files with fewer holders"
         }
     };
-    let message = format!(
-        "{cause}. If this stays after `strongroom renew` at log level 4, only `strongroom kit rotate` ends them"
-    );
+    let (renew, rotate) = (command!("renew"), command!("kit rotate --out FILE"));
+    let message = advice![
+        cause,
+        ". If this stays after ",
+        renew,
+        " at log level 4, only ",
+        rotate,
+        " ends them"
+    ];
     Some(Problem::new(ProblemKind::EarlierKit, message))
 }
 

@@ -32,7 +32,7 @@ impl Scheduler for ResumeOnWait {
 
 /// A leader, and a follower that is cut off from it.
 fn partitioned() -> (Hsm, Hsm, Arc<Follower>) {
-    let leader = Hsm::active();
+    let leader = Hsm::raised();
     let (other, link) = follower(&leader, Some(&Arc::new(Counters::default())));
     link.cut_off_for(Some(5));
     (leader, other, link)
@@ -86,6 +86,31 @@ fn logout_after_unanswered_adoption_ends_the_login_everywhere() {
     assert_eq!(leader.memory.shared_logins(), before);
     other.engine.housekeeping();
     assert_eq!(leader.memory.shared_logins(), before);
+}
+
+#[test]
+fn repeated_adoption_does_not_undo_a_logout_through_another_hsm() {
+    let (leader, other, link) = partitioned();
+    let (before, alice) = (leader.memory.shared_logins(), log_in(&other));
+    link.cut_off_for(None);
+    link.loses_answer.store(true, Ordering::Relaxed);
+    other.engine.housekeeping();
+    alice.moved(&leader).done(logout());
+    link.catch_up();
+    other.engine.housekeeping();
+    assert_eq!(leader.memory.shared_logins(), before);
+}
+
+#[test]
+fn adoption_keeps_later_failed_logins() {
+    let (leader, other, link) = partitioned();
+    let _alice = log_in(&other);
+    for hsm in [&leader, &other] {
+        hsm.client().log_in("alice", Role::CryptoUser, b"wrong password").unwrap_err();
+    }
+    link.cut_off_for(None);
+    other.engine.housekeeping();
+    assert_eq!(leader.memory.user("alice").failures, 2);
 }
 
 #[test]

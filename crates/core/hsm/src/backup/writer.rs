@@ -53,7 +53,7 @@ impl BackupWriter {
             (_, false) => None,
         };
         let kit_before = KitState::of(&member.node.state().read());
-        let source = member.node.read_all().map_err(crate::Error::from)?;
+        let source = member.node.read_for_backup().map_err(crate::Error::from)?;
         let OutgoingChunks::Plain(chunks) = source.chunks else {
             return Err(BackupError::Part("this HSM is a witness and has no keys"));
         };

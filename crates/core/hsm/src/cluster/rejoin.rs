@@ -110,7 +110,7 @@ pub(crate) fn is_redundant(hsm: &Hsm, member: &Member) -> bool {
 
 /// Asks a member at its listed address for its status. One that waits to rejoin does not answer.
 fn survey(hsm: &Hsm, own: &NodeStatus, other: &MemberStatus) -> Option<LogPositionReply> {
-    let operation = Some(PeerOperation::Survey(LogPositionRequest {}));
+    let operation = Some(PeerOperation::Survey(LogPositionRequest::default()));
     let request = PeerRequest {
         fence: own.fence,
         from: own.node.0,

@@ -15,6 +15,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Instant;
 
+use strongroom_cluster::removal::RemovalFlag;
 use strongroom_cluster::{DeviceKeyHash, Node, NodeObserver, NodeOptions, Peer, SecretRotator};
 use strongroom_crypto::SecretBytes;
 use strongroom_engine::{Engine, HsmIdentity, Options};
@@ -23,7 +24,6 @@ use strongroom_vault::Replicator;
 use strongroom_wire::health::Problem;
 use tokio::runtime::Handle;
 
-use crate::cluster::removal::RemovalFlag;
 use crate::data_dir::membership::{Membership, peer_of};
 use crate::data_dir::zeroise::{Zeroiser, exclude_zeroisation};
 use crate::hsm::device::Device;
@@ -38,6 +38,9 @@ use crate::service::engine_keys::EngineKeys;
 use crate::service::failed_logins::FailedLoginStore;
 use crate::service::ownership::OwnerCertificateHandler;
 use crate::{Config, Error, RollbackMarker, lock};
+
+/// It exists while most members contradict the state of this HSM.
+const CONTRADICTED_FILE: &str = "contradicted";
 
 /// An HSM's components at its start.
 pub(crate) struct Components {
@@ -213,6 +216,17 @@ impl Hsm {
         {
             tracing::warn!("cannot write the rollback marker: {e}");
         }
+    }
+
+    /// Keeps a contradiction for the next start, which may be followed by a backup at once.
+    pub(crate) fn save_comparison(&self, node: &Node) {
+        let marker = self.path.join(CONTRADICTED_FILE);
+        let result = match (node.comparison().is_contradicted, marker.exists()) {
+            (true, false) => std::fs::write(&marker, ""),
+            (false, true) => std::fs::remove_file(&marker),
+            _ => Ok(()),
+        };
+        result.unwrap_or_else(|e| tracing::warn!("cannot update {}: {e}", marker.display()));
     }
 
     /// Its current membership state.
@@ -415,6 +429,7 @@ impl Hsm {
             address: self.peer().address,
             welcomed_by: membership.peers().collect(),
             // A server's snapshot includes the rollback marker. Only the process's start meets this condition.
+            was_contradicted: self.path.join(CONTRADICTED_FILE).exists(),
             awaits_introductions: self.is_supervised() && membership.took_part() && fence.is_none(),
             ..NodeOptions::default()
         };

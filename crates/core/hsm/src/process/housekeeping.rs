@@ -45,6 +45,7 @@ fn run_once(hsm: &Hsm, member: &Member) {
         );
     }
     hsm.save_position(&member.node);
+    hsm.save_comparison(&member.node);
     if hsm.reserve().disk_is_full() {
         member.node.found_disk_full();
     }

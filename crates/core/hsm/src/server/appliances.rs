@@ -1,7 +1,9 @@
 //! The problems of a cluster that has appliances, but is not of appliances only.
 
 use strongroom_vault::State;
+use strongroom_wire::cure::Advice;
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
+use strongroom_wire::{advice, command};
 
 /// What still leads to the keys without the kit, with the cure.
 pub(super) fn problems(state: &State) -> Option<Problem> {
@@ -12,20 +14,24 @@ pub(super) fn problems(state: &State) -> Option<Problem> {
     let rules = state.appliance_rules().filter(|it| !it.is_required)?;
     let ordinary = state.appliance_standing()?.ordinary;
     if !ordinary.is_empty() {
-        let message = format!(
-            "root can read the keys on each member that is not a verified appliance: {}. `strongroom replace OLD NEW \
-             --appliance IMAGE --machine HASH` moves one onto an appliance",
-            ordinary.join(", ")
-        );
+        let message = advice![
+            format!(
+                "root can read the keys on each member that is not a verified appliance: {}. ",
+                ordinary.join(", ")
+            ),
+            command!("replace OLD NEW --appliance IMAGE --machine HASH"),
+            " moves one onto an appliance",
+        ];
         return Some(Problem::new(ProblemKind::OrdinaryMember, message));
     }
-    let mut cures = state.appliance_obstacles(&rules);
-    if cures.is_empty() {
-        cures.push("run `strongroom renew` with the recovery kit".to_owned());
-    }
-    let message = format!(
-        "all members are appliances, but the cluster does not require that yet, so admins can still reach the keys; {}",
-        cures.join("; ")
-    );
+    let cure = match state.appliance_obstacles(&rules).join("; ") {
+        none if none.is_empty() => advice!["run ", command!("renew"), " with the recovery kit"],
+        // They are also the texts of refusals.
+        obstacles => Advice::from_released(&obstacles),
+    };
+    let message = advice![
+        "all members are appliances, but the cluster does not require that yet, so admins can still reach the keys; ",
+        cure
+    ];
     Some(Problem::new(ProblemKind::AppliancesNotRequired, message))
 }

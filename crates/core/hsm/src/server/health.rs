@@ -3,11 +3,14 @@
 
 use std::time::Duration;
 
+use strongroom_cluster::ReplicaComparison;
 use strongroom_pki::calendar;
 use strongroom_vault::clock::ClusterTime;
 use strongroom_vault::level::{HAS_QUORUM_REQUESTS, KEEPS_DELETED_KEYS};
-use strongroom_vault::{Handle, MajorityContact, Object, Phase, Role, State};
+use strongroom_vault::{Handle, MajorityContact, NodeId, Object, Phase, Role, State};
+use strongroom_wire::cure::Procedure;
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
+use strongroom_wire::{advice, command};
 
 use crate::hsm::{ClientComponents, Hsm};
 use crate::os::panics;
@@ -34,8 +37,8 @@ pub fn unlocked_memory(process: &str, is_locked: bool) -> Option<Problem> {
         true => (Severity::Warning, "so secrets can reach swap"),
         false => (Severity::Notice, "which is safe only while the machine has no swap"),
     };
-    let cure = "start it with `ulimit -l unlimited` or LimitMEMLOCK=infinity";
-    let message = format!("{process}: its memory is not locked, {risk}: {cure}");
+    let message =
+        advice![format!("{process}: its memory is not locked, {risk}: "), Procedure::LockMemory];
     (!is_locked).then(|| Problem::new(ProblemKind::MemoryUnlocked, message).with_severity(severity))
 }
 
@@ -104,10 +107,44 @@ fn cut_off(hsm_id: &str, seconds_left: u64) -> Problem {
             format!("stops using keys in {} min, by the cut-off policy", seconds_left.div_ceil(60)),
         ),
     };
-    let message = format!(
-        "{hsm_id} has no majority, and {effect}. Start the other HSMs, or open port 2225 between them"
-    );
+    let message = advice![
+        format!("{hsm_id} has no majority, and {effect}. Start the other HSMs, or open "),
+        Procedure::PeerPort,
+        " between them"
+    ];
     Problem::new(ProblemKind::CutOff, message).with_severity(severity)
+}
+
+/// A problem unless most members have confirmed the state that this one has, or none differs.
+pub(crate) fn replica_mismatch(
+    state: &State,
+    own: NodeId,
+    comparison: &ReplicaComparison,
+) -> Option<Problem> {
+    let name = |node: NodeId| {
+        state.member(node).map(|it| if it.name.is_empty() { &it.hsm_id } else { &it.name }.clone())
+    };
+    let (own, others) = (name(own)?, listed(comparison.differing.iter().copied().filter_map(name)));
+    let message = if comparison.is_contradicted {
+        advice![
+            format!(
+                "the state of {own} differs from that of most members, so it may give clients wrong answers, and it makes \
+                 no backup: run "
+            ),
+            command!("replace {}", own),
+        ]
+    } else {
+        let others = others.filter(|_| !comparison.is_confirmed)?;
+        advice![
+            format!(
+                "the state of {own} differs from that of {others}, and no majority shows which is right. Start any stopped \
+                 HSM. If all run, make a backup, check your keys on each, and run "
+            ),
+            command!("replace NAME"),
+            " for the wrong one",
+        ]
+    };
+    Some(Problem::new(ProblemKind::ReplicaMismatch, message))
 }
 
 /// A problem if an HSM's typical write is slow.
@@ -130,22 +167,25 @@ fn audit_log(hsm_id: &str, bytes: u64, bytes_max: u64) -> Option<Problem> {
             format!("is {percent} % full, and at 100 % the HSM refuses all key operations"),
         ),
     };
-    let cure = "run `strongroom audit export --archive DIR --prune`";
-    let message = format!("{hsm_id}: its audit log {condition}: {cure}");
+    let message =
+        advice![format!("{hsm_id}: its audit log {condition}: "), Procedure::PruneAuditLog];
     Some(Problem::new(ProblemKind::AuditLogFull, message).with_severity(severity))
 }
 
 fn locked_users(state: &State, role: Role) -> Option<Problem> {
     let locked = state.users().filter(|user| user.role == role && user.is_locked());
     let names = listed(locked.map(|user| user.name.clone()))?;
-    let unlock = "run `strongroom unlock NAME --sign-with customerCA.key`";
+    let unlock = advice!["run ", command!("unlock NAME --sign-with customerCA.key")];
     let new_password = "have an admin set a new password with `cloudhsm-cli user change-password --keep-previous none`";
     let (kind, title, cure) = match role {
         Role::Admin => (ProblemKind::AdminLocked, "admin", unlock),
-        Role::Auditor => (ProblemKind::AuditorLocked, "auditor", new_password),
-        _ => (ProblemKind::CryptoUserLocked, "crypto user", new_password),
+        Role::Auditor => (ProblemKind::AuditorLocked, "auditor", new_password.into()),
+        _ => (ProblemKind::CryptoUserLocked, "crypto user", new_password.into()),
     };
-    Some(Problem::new(kind, format!("failed logins have locked the {title} {names}: {cure}")))
+    Some(Problem::new(
+        kind,
+        advice![format!("failed logins have locked the {title} {names}: "), cure],
+    ))
 }
 
 /// From level 2 on the leader corrects this within a second.
@@ -155,10 +195,10 @@ fn time_ahead(state: &State, now: ClusterTime) -> Option<Problem> {
     }
     let message = format!(
         "the cluster's time is stuck at {}, because a clock was ahead. Rate limits do not reset, and changes may \
-         fail: run `strongroom upgrade --raise`",
+         fail: run ",
         calendar::extended_time(state.time_ms() / 1000)
     );
-    Some(Problem::new(ProblemKind::ClusterTimeStuck, message))
+    Some(Problem::new(ProblemKind::ClusterTimeStuck, advice![message, command!("upgrade --raise")]))
 }
 
 fn held_destructions(state: &State, now: ClusterTime) -> Option<Problem> {
@@ -169,9 +209,12 @@ fn held_destructions(state: &State, now: ClusterTime) -> Option<Problem> {
     let message = format!(
         "the scheduled deletion or expiry of {names} is held: the clock says that it is due, but the clock has jumped \
          or the cluster was down. It happens once the cluster has run for the whole waiting period. If the clock is \
-         right, `strongroom confirm-clock` releases it now"
+         right, "
     );
-    Some(Problem::new(ProblemKind::DestructionHeld, message))
+    Some(Problem::new(
+        ProblemKind::DestructionHeld,
+        advice![message, command!("confirm-clock"), " releases it now"],
+    ))
 }
 
 fn no_deletion_policy(state: &State) -> Option<Problem> {
@@ -189,14 +232,19 @@ fn quorum_tokens(state: &State) -> Option<Problem> {
 
 fn one_admin_suffices(state: &State) -> Option<Problem> {
     let cause = if state.quorum_values().cluster < 2 {
-        "open a backup, and so use every key: have the admins run `cloudhsm-cli quorum token-sign set-quorum-value --service cluster \
+        advice![
+            "open a backup, and so use every key: have the admins run `cloudhsm-cli quorum token-sign set-quorum-value --service cluster \
          --value 2 --request REASON`"
+        ]
     } else if !state.has_dual_control() {
-        "gain the vote of anyone whose password they know: run `strongroom upgrade --raise`"
+        advice![
+            "gain the vote of anyone whose password they know: run ",
+            command!("upgrade --raise")
+        ]
     } else {
         return None;
     };
-    let message = format!("requests are enforced, but one admin is enough to {cause}");
+    let message = advice!["requests are enforced, but one admin is enough to ", cause];
     state.enforces_requests().then(|| Problem::new(ProblemKind::OneAdminSuffices, message))
 }
 

@@ -101,8 +101,8 @@ async fn answer_as_member(
         Some(PeerOperation::Leave(message)) => {
             Box::new(move || answer_leave(&hsm, &member, &message))
         }
-        Some(PeerOperation::Survey(_)) => {
-            Box::new(move || PeerResult::Survey(recovery::survey(&member)))
+        Some(PeerOperation::Survey(survey)) => {
+            Box::new(move || PeerResult::Survey(recovery::survey(&member, &survey)))
         }
         Some(PeerOperation::Rejoin(_)) => {
             Box::new(move || match rejoin::answer(&hsm, &member, &from) {

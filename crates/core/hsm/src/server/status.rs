@@ -11,6 +11,7 @@ use strongroom_wire::message::{
     ClusterPhase, JoinPolicy as WireJoinPolicy, JoinRequestInfo, MemberRole as WireRole,
     SetJoinPolicy,
 };
+use strongroom_wire::{advice, command};
 
 use crate::backup::lineage;
 use crate::certificates::client_chain::ClientAnchors;
@@ -44,6 +45,7 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
         module_fips_mode: strongroom_crypto::module::in_fips_mode(),
         memory_bytes: memory_bytes().unwrap_or(0),
         level_known: LEVEL,
+        has_cures: true,
         time_seconds: Some(strongroom_pki::calendar::now()),
         ..StatusReply::default()
     };
@@ -57,7 +59,7 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
         server.and_then(|name| seal.former_exposure(name)),
     ];
     for problem in seal_problems.into_iter().flatten() {
-        reply.warn(problem.kind(), problem.message);
+        reply.warn(problem.kind(), problem.advice());
     }
     match hsm.membership_state() {
         MembershipState::Waiting(invitation) => {
@@ -129,6 +131,8 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     }
     reply.members = members(hsm, &node, &state);
     add_warnings(hsm, &node, &state, reply);
+    let comparison = member.node.comparison();
+    (reply.compared_at, reply.is_contradicted) = (comparison.index, comparison.is_contradicted);
     reply.locked_admins = unlock::locked_admins(&state);
     if let Some(service) = &member.service {
         reply.problems = health::problems(hsm, service, &state, audit_bytes);
@@ -139,6 +143,7 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
             reply.serving_seconds_left = node.contact.cut_off_for().map(|_| left);
             reply.problems.extend(health::stale_state(&hsm.secrets.hsm_id, node.contact, left));
         }
+        reply.problems.extend(health::replica_mismatch(&state, node.node, &comparison));
         reply.problems.extend(appliances::problems(&state));
         reply.problems.extend(service.engine.issuer_problems(&state));
         reply.problems.extend(reply.ownership.iter().flat_map(|it| earlier_access(&state, it)));
@@ -161,6 +166,7 @@ fn describe_state(state: &State, reply: &mut StatusReply) {
     reply.generation = state.generation();
     reply.secrets_epoch = state.secrets_epoch();
     reply.level = state.level();
+    reply.cut_off_seconds = Some(state.cut_off_seconds());
     reply.backup_position = Some(lineage::position(state));
     reply.last_change = state.last_change().0;
     reply.lineage_history = Some(lineage::history(state));
@@ -266,8 +272,10 @@ fn add_warnings(hsm: &Hsm, node: &NodeStatus, state: &State, reply: &mut StatusR
     for member in state.members() {
         if state.departure(member.node) == Some(Departure::Released) {
             let id = &member.hsm_id;
-            let message =
-                format!("the removal of {id} is not finished: run `strongroom leave {id}`");
+            let message = advice![
+                format!("the removal of {id} is not finished: run "),
+                command!("leave {}", id)
+            ];
             reply.warn(ProblemKind::RemovalUnfinished, message);
         }
     }

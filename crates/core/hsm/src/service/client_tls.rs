@@ -15,6 +15,7 @@ use strongroom_pki::{Certificate, calendar};
 use strongroom_store::RootSecrets;
 use strongroom_vault::State;
 use strongroom_wire::health::{Problem, ProblemKind};
+use strongroom_wire::{advice, command};
 
 use crate::Error;
 use crate::certificates::LeafContent;
@@ -75,11 +76,13 @@ impl ClientTrust {
             time => format!("the last connected at {}", calendar::extended_time(time)),
         };
         let message = format!(
-            "{} still serves clients of the former recovery kit ({last}): hand out the new files, then run `strongroom \
-             kit rotate --finish`",
+            "{} still serves clients of the former recovery kit ({last}): hand out the new files, then run ",
             self.secrets.hsm_id
         );
-        Some(Problem::new(ProblemKind::KitRotationPending, message))
+        Some(Problem::new(
+            ProblemKind::KitRotationPending,
+            advice![message, command!("kit rotate --finish")],
+        ))
     }
 
     /// The TLS configuration for a new connection, with the trust anchors of its client; `None` before initialisation.

@@ -8,7 +8,9 @@ use prost::Message as _;
 use strongroom_pki::Certificate;
 use strongroom_store::RootSecrets;
 use strongroom_vault::{Command, Replicator, State};
+use strongroom_wire::cure::{Advice, Procedure};
 use strongroom_wire::ownership::Ownership;
+use strongroom_wire::{advice, command};
 
 use crate::Error;
 use crate::certificates::{CertificateError, LeafContent, P256Key, check_renewal, cluster_request};
@@ -131,22 +133,18 @@ pub(crate) fn settings_for_new_kit(state: &State) -> Vec<u8> {
 }
 
 /// The action that an operator must take. `status` shows it in red until it is done.
-pub(crate) fn warning(state: &State, is_on_server: bool) -> Option<String> {
+pub(crate) fn warning(state: &State, is_on_server: bool) -> Option<Advice> {
     // Released programs recognise the warning by these words.
     const PREFIX: &str = "the cluster's certificate must be renewed";
     state.cluster_key_compromised().then(|| {
         if is_on_server {
-            return format!(
-                "{PREFIX}: the cluster's new key is not signed yet, and a lost server may still have the old one; run \
-                 `strongroom renew` with the recovery kit"
-            );
+            let cause = "the cluster's new key is not signed yet, and a lost server may still have the old one";
+            return advice![format!("{PREFIX}: {cause}; run "), command!("renew"), " with the recovery kit"];
         }
-        format!(
-            "{PREFIX}: an HSM was removed without a receipt, and may \
-             still have the key of generation {}; sign the request of generation {} with customerCA, \
-             install it, and run `configure -a` on the clients",
-            state.certified_generation(),
-            state.generation()
-        )
+        let cause = format!(
+            "{PREFIX}: an HSM was removed without a receipt, and may still have the key of generation {}; ",
+            state.certified_generation()
+        );
+        advice![cause, Procedure::SignNewKey]
     })
 }

@@ -12,7 +12,7 @@ mod restore;
 pub(crate) mod stream;
 
 pub use reader::SnapshotReader;
-pub use restore::{InitialContent, read_bodies, read_state};
+pub use restore::{InitialContent, content_hash, read_bodies, read_state};
 pub use stream::CHUNK_BYTES_MAX;
 
 use strongroom_vault::LogIndex;

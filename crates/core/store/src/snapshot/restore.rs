@@ -1,6 +1,7 @@
 //! Initialises a store from a backup.
 
 use strongroom_crypto::SecretBytes;
+use strongroom_crypto::{Hash, Hasher};
 use strongroom_vault::{ObjectId, State};
 
 use super::SnapshotHeader;
@@ -90,6 +91,34 @@ pub fn read_bodies(
         Ok(())
     })
     .map(drop)
+}
+
+/// A hash of a snapshot's records and sealed bodies that does not depend on their order: the sum of their SHA-256.
+///
+/// # Errors
+/// As [`read_state`].
+pub fn content_hash(
+    chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
+) -> Result<[u8; 32], Error> {
+    let mut sum = [0_u128; 2];
+    read_items(chunks, |_, item| {
+        let (table, key, value) = match &item {
+            SnapshotItem::Record { key, value } => (0, &key[..], value),
+            SnapshotItem::Blob { id, blob } => (1, &id.0[..], blob),
+            SnapshotItem::Header(_) | SnapshotItem::End { .. } => return Ok(()),
+        };
+        let mut context = Hasher::new(Hash::Sha256);
+        [&[table][..], &(key.len() as u64).to_be_bytes(), key, value]
+            .iter()
+            .for_each(|it| context.update(it));
+        for (sum, half) in sum.iter_mut().zip(context.finish().as_chunks().0) {
+            *sum = sum.wrapping_add(u128::from_be_bytes(*half));
+        }
+        Ok(())
+    })?;
+    let mut hash = [0; 32];
+    hash.copy_from_slice(sum.map(u128::to_be_bytes).as_flattened());
+    Ok(hash)
 }
 
 /// Reads and checks all of a snapshot, and passes each item to `visit`. Returns its state, header and digest.

@@ -3,7 +3,7 @@
 use cryptoki_sys::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED, CKR_USER_PIN_NOT_INITIALIZED};
 
 use super::Reply;
-use crate::level::CHARGES_ARE_SETTLED;
+use crate::level::{ADOPTS_LOGINS_ONCE, CHARGES_ARE_SETTLED};
 use crate::limits::{LOGINS_MAX, SEEN_LOGINS_MAX};
 use crate::refusal::failed;
 use crate::{
@@ -122,7 +122,12 @@ impl State {
             return Ok(Outcome::Done);
         }
         self.room_for_a_login()?;
-        self.accept_password(user, epoch)?;
+        if self.level() < ADOPTS_LOGINS_ONCE {
+            self.accept_password(user, epoch)?;
+        } else if !self.is_previous_password(user, epoch) {
+            // The failures may be later than this login, so they stay.
+            self.user_with_password(user, epoch)?;
+        }
         let seen_ms = self.progress.time_ms;
         self.put_login(Login { id, user, epoch, client_key, seen_ms, verified: None });
         Ok(Outcome::Done)
@@ -148,21 +153,26 @@ impl State {
 
     /// Checks that the password of `epoch` still opens logins. Only the current one resets the count of failures.
     fn accept_password(&mut self, id: UserId, epoch: u64) -> Result<(), Refusal> {
-        match self.user(id).and_then(|user| user.previous_epoch(self.time_ms())) {
-            Some(previous) if previous == epoch => Ok(()),
-            _ => self.refund(id, epoch),
-        }
+        if self.is_previous_password(id, epoch) { Ok(()) } else { self.refund(id, epoch) }
     }
 
-    /// The password was right: earlier failures are forgotten.
-    fn refund(&mut self, id: UserId, epoch: u64) -> Result<(), Refusal> {
+    fn is_previous_password(&self, id: UserId, epoch: u64) -> bool {
+        self.user(id).and_then(|user| user.previous_epoch(self.time_ms())) == Some(epoch)
+    }
+
+    fn user_with_password(&self, id: UserId, epoch: u64) -> Result<&User, Refusal> {
         let user = self.user(id).filter(|user| user.epoch == epoch && user.verifier.is_some());
-        let user = user.cloned().ok_or_else(|| {
+        user.ok_or_else(|| {
             Refusal::new(
                 CKR_PIN_INCORRECT,
                 "the user or password was changed during the login: try again",
             )
-        })?;
+        })
+    }
+
+    /// The password was right: earlier failures are forgotten.
+    fn refund(&mut self, id: UserId, epoch: u64) -> Result<(), Refusal> {
+        let user = self.user_with_password(id, epoch)?.clone();
         self.put_user(user.without_failures());
         Ok(())
     }

@@ -44,7 +44,7 @@ use cryptoki_sys::CKR_GENERAL_ERROR;
 pub use self::ownership::OwnerId;
 use crate::codec::{self, RecordKey};
 use crate::guard::{AttackGuard, is_enforced};
-use crate::level::{KEEPS_DELETED_KEYS, NEW_REFUSAL_TEXTS, RECHECKS_OWNER};
+use crate::level::{ADOPTS_LOGINS_ONCE, KEEPS_DELETED_KEYS, NEW_REFUSAL_TEXTS, RECHECKS_OWNER};
 use crate::lifecycle::KeyEvents;
 use crate::refusal::bad;
 use crate::state::{Reply, ReplyCache, RequestStatus};
@@ -86,7 +86,7 @@ impl State {
     /// Runs the command, unless its request has run before.
     fn apply_once(&mut self, entry: Entry) -> Reply {
         let Entry { client, sequence, lowest_unanswered, actor, command, .. } = entry;
-        let remember = sequence != 0 && is_remembered(&command);
+        let remember = sequence != 0 && is_remembered(&command, self.level());
         if remember {
             match self.replies.seen(client, sequence) {
                 RequestStatus::Answered(result) => return result.clone(),
@@ -426,12 +426,18 @@ impl EntryChanges {
 
 /// Whether a command's reply is kept for retries. Logins are not: one request makes two entries,
 /// a repeated one is harmless, and a stranger must not fill the memory.
-fn is_remembered(command: &Command) -> bool {
+/// An adoption is: repeated after a logout, it would open the login again.
+fn is_remembered(command: &Command, level: u32) -> bool {
+    if matches!(
+        command,
+        Command::AdoptLogin { .. } | Command::OpenWorkloadLogin { adopted: Some(_), .. }
+    ) {
+        return level >= ADOPTS_LOGINS_ONCE;
+    }
     !matches!(
         command,
         Command::ChargeLogin { .. }
             | Command::OpenLogin { .. }
-            | Command::AdoptLogin { .. }
             | Command::OpenWorkloadLogin { .. }
             | Command::SeeLogins { .. }
             | Command::RefundLogin { .. }

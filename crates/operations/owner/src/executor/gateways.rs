@@ -10,10 +10,11 @@ use strongroom_planner::gateways::{known_generation, password_generation};
 use strongroom_planner::{GatewayStep, Observation, StepEffect};
 use strongroom_protocols::server::{GatewayCredentials, ServerRequest};
 use strongroom_provisioner::directory::Login;
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::driver::{Driver as _, ServerClient};
-use strongroom_provisioner::reconcile::members::connect_to_leader;
-use strongroom_provisioner::reconcile::{client_config, users};
 use strongroom_provisioner::{Error, Result, usage};
+use strongroom_provisioner::{client_config, users};
+use strongroom_wire::cure;
 use strongroom_wire::message::{ChangePassword, Role, RotatePassword};
 use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::supervision::GATEWAY_PASSWORD_INFO;
@@ -225,10 +226,7 @@ fn reset_by_admin(
         }
         // Not every command that gets here has that option.
         usage!(
-            "{} is locked or has another password, and only the admin can reset it: run `strongroom renew{}` ({error})",
-            kind.user(),
-            owner_dir.dir_option()
-        )
+            "{} is locked or has another password, and only the admin can reset it: run {} ({error})", kind.user(), cure!(owner_dir, "renew"))
     })?;
     client.login(users::ADMIN, Role::Admin, admin_password.as_bytes())?;
     if users::has_user(&client, kind.user())? {

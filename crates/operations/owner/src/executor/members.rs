@@ -1,25 +1,19 @@
-//! The steps that claim, start, admit, remove and erase servers.
+//! The steps that claim, start and erase servers.
 
-use std::time::{Duration, Instant};
-
-use strongroom_description::{ClusterDescription, HsmDescription, ServerLocation};
+use strongroom_description::{HsmDescription, ServerLocation};
 use strongroom_planner::membership::describe;
-use strongroom_planner::{ApplianceStep, Observation, StepEffect, Target};
+use strongroom_planner::{ApplianceStep, MemberTarget, Observation, StepEffect, Target};
 use strongroom_protocols::server::ServerRequest;
-use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::{self, ServerClient};
-use strongroom_provisioner::reconcile::members;
+use strongroom_provisioner::executor::members::MemberSteps;
+use strongroom_provisioner::executor::misplaced;
 use strongroom_provisioner::service_health::wait_for_gateways;
 use strongroom_provisioner::{Error, Progress, Result, usage};
-use strongroom_wire::refusal::RefusalKind;
 
-use super::{CommandExecutor, PAUSE_MAX, misplaced};
+use super::CommandExecutor;
 use crate::claim::VerifiedServer;
 use crate::{CommandEnvironment, OwnerSession, appliance};
-
-/// The time for a member that was away to take the current member list.
-const REINTRODUCTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl CommandExecutor<'_> {
     pub(super) fn verify_token(
@@ -73,9 +67,6 @@ impl CommandExecutor<'_> {
                 with_server(dir, target, |it| appliance::await_claimed(it, progress))
             }
             ApplianceStep::AwaitEmpty(location) => appliance::await_empty(dir, location, progress),
-            ApplianceStep::RaiseLevel => {
-                members::connect_to_leader(dir, &description.hsms)?.0.raise_level().map(drop)
-            }
             ApplianceStep::SetRules(rules) => {
                 appliance::set_rules(session, (state.appliance_rules(), rules), progress)
             }
@@ -131,20 +122,8 @@ pub(super) fn with_server<T>(
 }
 
 /// Sends a request to a server, if it still is this HSM's.
-fn call(dir: &OwnerDir, target: &Target, request: &ServerRequest) -> Result {
+pub(super) fn call(dir: &OwnerDir, target: &Target, request: &ServerRequest) -> Result {
     with_server(dir, target, |server| server.open()?.call(request).map(drop))
-}
-
-pub(super) fn connect(dir: &OwnerDir, target: &Target) -> Result<AdminClient> {
-    driver::connect(dir, &hsm_of(target))
-}
-
-pub(super) fn rename(dir: &OwnerDir, target: &Target) -> Result {
-    call(dir, target, &ServerRequest::Rename(target.location.name.clone()))
-}
-
-pub(super) fn check_seal(dir: &OwnerDir, target: &Target) -> Result {
-    call(dir, target, &ServerRequest::CheckSeal)
 }
 
 pub(super) fn erase_unknown(
@@ -158,80 +137,17 @@ pub(super) fn erase_unknown(
     Ok(())
 }
 
-fn described(description: &ClusterDescription, targets: &[Target]) -> Vec<HsmDescription> {
-    targets.iter().filter_map(|it| description.hsm(&it.hsm_id).ok()).cloned().collect()
-}
-
-pub(super) fn start(
-    dir: &OwnerDir,
-    description: &ClusterDescription,
-    targets: &[Target],
-    progress: &Progress,
-) {
-    let hsms = described(description, targets);
-    let started =
-        driver::in_parallel(&hsms, |hsm| driver::of(dir, hsm).start(description, false).map(drop));
-    for (hsm, _) in hsms.iter().zip(started).filter(|(_, it)| it.is_ok()) {
-        progress.step(format_args!("{} is running on {}", hsm.hsm_id, hsm.whereabouts()));
+pub(super) fn start(steps: MemberSteps<'_>, targets: &[MemberTarget]) {
+    let MemberSteps { dir, description, progress, .. } = steps;
+    let started = driver::in_parallel(targets, |it| {
+        driver::of(dir, description.hsm(&it.hsm_id)?).start(description, false).map(drop)
+    });
+    for (target, _) in targets.iter().zip(started).filter(|(_, it)| it.is_ok()) {
+        progress.step(format_args!("{} is running on {target}", target.hsm_id));
     }
 }
 
-pub(super) fn admit(
-    session: &OwnerSession,
-    description: &ClusterDescription,
-    target: &Target,
-    progress: &Progress,
-) -> Result {
-    let OwnerSession { dir, kit } = session;
-    let (mut leader, status) = members::connect_to_leader(dir, &description.hsms)?;
-    let hsm = description.hsm(&target.hsm_id)?;
-    // Its device key is new if it has lost its data.
-    driver::of(dir, hsm).refresh_files()?;
-    match members::admit(
-        dir,
-        &description.cluster_id,
-        (&mut leader, &status),
-        hsm,
-        Some(kit),
-        progress,
-    )? {
-        Some(approvals) => Err(Error::Refusing(RefusalKind::Prohibited, approvals)),
-        None => Ok(()),
-    }
-}
-
-pub(super) fn reintroduce(
-    dir: &OwnerDir,
-    description: &ClusterDescription,
-    target: &Target,
-    progress: &Progress,
-) -> Result {
-    let (hsm, deadline) =
-        (description.hsm(&target.hsm_id)?, Instant::now() + REINTRODUCTION_TIMEOUT);
-    while !members::reintroduce(dir, &description.cluster_id, hsm, &description.hsms)? {
-        if Instant::now() > deadline {
-            return Err(Error::Failed(format!(
-                "the other members do not reach {target}: check its port 2225"
-            )));
-        }
-        std::thread::sleep(PAUSE_MAX);
-    }
-    progress.step(format_args!("{} received the current member list", hsm.hsm_id));
-    Ok(())
-}
-
-pub(super) fn update_addresses(
-    dir: &OwnerDir,
-    description: &ClusterDescription,
-    targets: &[Target],
-) -> Result {
-    members::update_addresses(dir, &described(description, targets))
-}
-
-pub(super) fn erase_removed(
-    dir: &OwnerDir,
-    description: &ClusterDescription,
-    target: &Target,
-) -> Result {
-    driver::of(dir, description.hsm(&target.hsm_id)?).erase()
+pub(super) fn archive_audit_log(steps: MemberSteps<'_>, target: &MemberTarget) -> Result {
+    let server = ServerClient::of(steps.dir, steps.hsm(target)?);
+    server.map_or(Ok(()), |it| it.call(&ServerRequest::ArchiveAudit).map(drop))
 }

@@ -3,22 +3,22 @@
 mod gateways;
 mod members;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use strongroom_client::pkcs11::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED, CKR_USER_NOT_LOGGED_IN};
 use strongroom_description::{ClusterDescription, ServerLocation};
 use strongroom_planner::{
-    ApplianceStep, Command, CommandError, DryRun, Executor, FailureKind, Observation,
+    ApplianceStep, Command, CommandError, DryRun, Executor, FailureKind, MemberStep, Observation,
     RefusalReason, Request, SetupStep, Step, StepEffect, UpgradeStep, records,
 };
 use strongroom_protocols::appliance::settings::ApplianceSettings;
+use strongroom_protocols::server::ServerRequest;
 use strongroom_provisioner::directory::OwnerDir;
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::driver::crashes::with_crashes;
-use strongroom_provisioner::reconcile::members::connect_to_leader;
-use strongroom_provisioner::reconcile::removal::remove_member;
+use strongroom_provisioner::executor::members::MemberSteps;
+use strongroom_provisioner::executor::{CommandClock, failure_kind, misplaced};
 use strongroom_provisioner::service_health::wait_for_gateways;
 use strongroom_provisioner::{Error, Result, usage};
-use strongroom_wire::refusal::RefusalKind;
 
 use crate::claim::VerifiedServer;
 use crate::gateway_keys::KeyEnrolment;
@@ -31,9 +31,8 @@ use crate::{
     rotation, upgrade,
 };
 
-/// The pauses of a wait double between these. Each observation costs every server two TLS handshakes.
-const PAUSE_MIN: Duration = Duration::from_millis(40);
-const PAUSE_MAX: Duration = Duration::from_millis(320);
+/// Each observation costs every server two TLS handshakes.
+const FIRST_PAUSE: Duration = Duration::from_millis(40);
 
 /// The executor of one command.
 pub(crate) struct CommandExecutor<'a> {
@@ -53,8 +52,7 @@ pub(crate) struct CommandExecutor<'a> {
     /// It is kept from one server to the next, because a login takes a password's hash.
     enrolment: Option<KeyEnrolment<'a>>,
     upgrade_lock: UpgradeLock,
-    started: Instant,
-    next_pause: Duration,
+    clock: CommandClock,
 }
 
 /// Runs a command that needs no more than the directory and, unless an operator may run it, the kit.
@@ -84,8 +82,7 @@ impl<'a> CommandExecutor<'a> {
             appliance_settings: None,
             enrolment: None,
             upgrade_lock: UpgradeLock::default(),
-            started: Instant::now(),
-            next_pause: PAUSE_MIN,
+            clock: CommandClock::new(FIRST_PAUSE),
         }
     }
 
@@ -132,6 +129,8 @@ impl<'a> CommandExecutor<'a> {
         let (session, progress, description) =
             (self.session(state), self.environment.progress, state.description());
         let dir = session.as_ref().map_or(self.dir, |it| &it.dir);
+        let kit = session.as_ref().ok().map(|it| &it.kit);
+        let steps = MemberSteps { dir, description, kit, progress };
         let warn = |failure| progress.step(format_args!("! {failure}"));
         if matches!(step, Step::Setup(SetupStep::CreateDirectory(_))) && !self.verified.is_empty() {
             progress
@@ -156,26 +155,20 @@ impl<'a> CommandExecutor<'a> {
                 self.verify_token(dir, location, *confirms)?
             }
             Step::Claim(target) => self.claim(session?, state, target)?,
-            Step::Rename(target) => members::rename(dir, target)?,
-            Step::CheckSeal(target) => members::check_seal(dir, target)?,
+            Step::Rename(target) => {
+                members::call(dir, target, &ServerRequest::Rename(target.location.name.clone()))?
+            }
+            Step::CheckSeal(target) => members::call(dir, target, &ServerRequest::CheckSeal)?,
             Step::EraseUnknown { target, force } => {
                 members::erase_unknown(dir, target, *force, progress)?
             }
-            Step::Start(targets) => members::start(dir, description, targets, progress),
-            Step::Initialise(target) => cluster_key::initialise(
-                &session?.kit,
-                &mut members::connect(dir, target)?,
-                progress,
-            )?,
-            Step::Admit(target) => members::admit(session?, description, target, progress)?,
-            Step::Reintroduce(target) => members::reintroduce(dir, description, target, progress)?,
-            Step::UpdateAddresses(targets) => members::update_addresses(dir, description, targets)?,
-            Step::ConfirmReady(targets) if targets.len() > 1 => {
-                progress.step(format_args!("all {} HSMs have the cluster's state", targets.len()))
+            Step::Start(targets) => members::start(steps, targets),
+            Step::Initialise(target) => {
+                cluster_key::initialise(&session?.kit, &mut steps.connect(target)?, progress)?
             }
-            Step::ConfirmReady(_) => {}
-            Step::Remove(target) => remove_member(dir, description, &target.hsm_id, progress)?,
-            Step::EraseRemoved(target) => members::erase_removed(dir, description, target)?,
+            Step::Member(step) => steps.run(step)?,
+            Step::ArchiveAudit { hsm, .. } => members::archive_audit_log(steps, hsm)?,
+            Step::CreateRegionUsers => return Err(misplaced(step)),
             Step::SignKey { .. } => {
                 cluster_key::certify_newest_key(dir, description, &session?.kit, progress)?
             }
@@ -229,9 +222,7 @@ impl<'a> CommandExecutor<'a> {
                 );
             }
             Step::Appliance(step) => return self.run_appliance_step(session?, step, state),
-            Step::Upgrade(step) => {
-                upgrade::run_step(step, (dir, description), &mut self.upgrade_lock, progress)?
-            }
+            Step::Upgrade(step) => upgrade::run_step(step, (dir, steps), &mut self.upgrade_lock)?,
         }
         Ok(StepEffect::Changed)
     }
@@ -269,15 +260,15 @@ impl Executor for CommandExecutor<'_> {
 
     fn execute(&mut self, step: &Step, state: &Observation) -> Result<StepEffect> {
         let result = self.run_step(step, state);
-        self.next_pause = PAUSE_MIN;
+        self.clock.reset_pause();
         if matches!(
             step,
             Step::Start(_)
-                | Step::EraseRemoved(_)
+                | Step::Member(MemberStep::Erase(_))
                 | Step::Upgrade(UpgradeStep::Restart(_))
                 | Step::Appliance(ApplianceStep::AwaitEmpty(_) | ApplianceStep::Restart(_))
         ) {
-            self.observer.forget_failures();
+            self.observer.failures.clear();
         }
         if result.is_err() {
             self.enrolment = None;
@@ -286,38 +277,17 @@ impl Executor for CommandExecutor<'_> {
     }
 
     fn kind_of(error: &Error) -> FailureKind {
-        match (error, error.refusal_kind()) {
-            (Error::NoLeader(_), _) => FailureKind::NoLeader,
-            (Error::RemovalRefused(_), _) => FailureKind::RemovalRefused,
-            (Error::GatewayPin(_) | Error::Refusing(RefusalKind::CallerInvalid, _), _) => {
-                FailureKind::GatewayLogin
-            }
-            (Error::Client(e), _)
-                if [CKR_PIN_INCORRECT, CKR_PIN_LOCKED, CKR_USER_NOT_LOGGED_IN]
-                    .contains(&e.ckr()) =>
-            {
-                FailureKind::GatewayLogin
-            }
-            (_, RefusalKind::Conflict) => FailureKind::Conflict,
-            (_, RefusalKind::Prohibited) => FailureKind::Prohibited,
-            (_, RefusalKind::Stopping) => FailureKind::Connection,
-            (Error::Server { kind, .. }, _) if *kind != RefusalKind::Other => FailureKind::Other,
-            _ if error.is_connection_failure() => FailureKind::Connection,
-            _ => FailureKind::Other,
-        }
+        failure_kind(error)
     }
 
-    fn pause(&mut self) -> Duration {
-        std::thread::sleep(self.next_pause);
-        self.next_pause = PAUSE_MAX.min(self.next_pause * 2);
-        self.observer.forget_single_failures();
-        self.started.elapsed()
+    fn pause(&mut self) {
+        self.clock.pause();
+        self.observer.failures.forget_single_failures();
     }
-}
 
-/// The planner has asked for a step of another command.
-pub(crate) fn misplaced(step: &dyn std::fmt::Display) -> Error {
-    Error::Failed(format!("internal error: this command cannot {step}"))
+    fn elapsed(&self) -> Duration {
+        self.clock.elapsed()
+    }
 }
 
 fn error_of(dir: &OwnerDir, stopped: CommandError<Error>) -> Error {

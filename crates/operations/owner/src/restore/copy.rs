@@ -12,9 +12,10 @@ use strongroom_hsm::{BACKUP_HEAD_BYTES_MAX, open_backup_file_key};
 use strongroom_kit::RecoveryKit;
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::directory::OwnerDir;
-use strongroom_provisioner::reconcile::members::connect_to_leader;
+use strongroom_provisioner::driver::connect_to_leader;
 use strongroom_provisioner::{Error, Progress, Result, bail, usage};
 use strongroom_wire::backup::{CopiedGatewayUser, CopyOptions};
+use strongroom_wire::cure;
 use strongroom_wire::supervision::{BACKUP_FILE_KEY_INFO, GATEWAY_PASSWORD_INFO};
 
 use crate::{OwnerSession, backups, directory};
@@ -58,10 +59,9 @@ impl MaskingKeySource {
         directory::refresh(&target)?;
         if connect_to_leader(&target, &target.description()?.hsms)?.1.requires_appliances() {
             bail!(
-                "{} takes appliances only, and no replicated key. Leave out --replicate-to, or bring keys back with \
-                 `strongroom backup rescue FILE --label LABEL{}`",
+                "{} takes appliances only, and no replicated key. Leave out --replicate-to, or bring keys back with {}",
                 kit.cluster_id(),
-                target.dir_option()
+                cure!(target, "backup rescue FILE --label LABEL")
             );
         }
         let warn = |failure| progress.step(format_args!("! {failure}"));

@@ -18,11 +18,13 @@ use std::path::{Path, PathBuf};
 use strongroom_aws::storage::StorageLocation;
 use strongroom_crypto::SecretBytes;
 use strongroom_description::{ClusterDescription, HsmDescription};
+use strongroom_files::escape::shell_quote;
 use strongroom_kit::{RecoveryKit, protect_memory};
 use strongroom_planner::{Command, SetupRequest};
 use strongroom_protocols::server::{ServerReply, ServerRequest, server_fingerprint};
 use strongroom_provisioner::directory::OwnerDir;
-use strongroom_provisioner::driver::{ServerClient, other_clusters};
+use strongroom_provisioner::driver::{self, ServerClient, other_clusters};
+use strongroom_provisioner::executor::misplaced;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 
 pub use self::copy::CopySettings;
@@ -30,7 +32,7 @@ use self::copy::MaskingKeySource;
 use self::record::{RestoreRecord, check_same_option};
 use self::source::SourceBackup;
 use self::transfer::PreparedBackup;
-use crate::executor::{CommandExecutor, misplaced};
+use crate::executor::CommandExecutor;
 use crate::init::{self, NewClusterSettings, SetupContext};
 use crate::{CommandEnvironment, OwnerPrompts, OwnerSecret, OwnerSession, directory};
 
@@ -91,7 +93,8 @@ pub fn run(
         prompts: environment.prompts,
         progress: environment.progress,
     };
-    let mut context = RestoreContext { command, local, prepared: None, had_kit: false };
+    let mut context =
+        RestoreContext { command, local, prepared: None, was_running: false, had_kit: false };
     let has_new_kit = earlier.is_none() && !cluster.kit_file.exists();
     let session = match &earlier {
         Some(found) => context.resume(found, environment)?,
@@ -121,6 +124,8 @@ pub(crate) struct RestoreContext<'a> {
     /// The file that the owner has named, until it is prepared.
     local: Option<SourceBackup>,
     prepared: Option<PreparedBackup>,
+    /// Whether an earlier command has got as far as forming the cluster.
+    was_running: bool,
     /// Whether the backup is of servers.
     pub had_kit: bool,
 }
@@ -160,18 +165,27 @@ impl RestoreContext<'_> {
 
     /// Checks that this is the command that has stopped in this directory.
     fn resume(
-        &self,
+        &mut self,
         found: &ClusterDescription,
         environment: CommandEnvironment<'_>,
     ) -> Result<OwnerSession> {
         let RestoreCommand { owner_dir, cluster, settings, .. } = self.command;
-        if is_running(found) {
-            RestoreRecord::of_repeated(
-                owner_dir,
-                found,
-                settings,
-                self.local.as_ref().map(|it| &it.header),
-            )?;
+        self.was_running = is_running(found);
+        if self.was_running {
+            let header = self.local.as_ref().map(|it| &it.header);
+            let record = RestoreRecord::of_repeated(owner_dir, found, settings, header);
+            if record.is_err()
+                && driver::statuses(owner_dir, &found.hsms).iter().all(Result::is_err)
+            {
+                bail!(
+                    "nothing was restored, because {} is the directory of {}, whose HSMs are lost or stopped. To restore \
+                     onto empty servers, repeat the command with --dir NEW --kit {}",
+                    owner_dir.dir().display(),
+                    found.cluster_id,
+                    shell_quote(&cluster.kit_file.to_string_lossy())
+                );
+            }
+            record?;
         } else if settings.copy.is_some() {
             check_same_option(owner_dir, "--copy", cluster.kit_file.exists(), true)?;
         }
@@ -227,7 +241,11 @@ impl RestoreContext<'_> {
         )
     }
 
-    pub(crate) fn check_repeated(&mut self, description: &ClusterDescription) -> Result {
+    pub(crate) fn check_repeated(
+        &mut self,
+        session: &OwnerSession,
+        description: &ClusterDescription,
+    ) -> Result {
         let RestoreCommand { owner_dir, settings, progress, .. } = self.command;
         let header = self.local.as_ref().map(|it| &it.header);
         self.had_kit =
@@ -236,6 +254,31 @@ impl RestoreContext<'_> {
             "! the servers were restored from {} before, and keep their changes since then",
             settings.source
         ));
+        if settings.copy.is_some() {
+            return Ok(());
+        }
+        // The old cluster may have come back since the first attempt.
+        let statuses = driver::statuses(&session.dir, &description.hsms);
+        let mut restored = statuses.iter().flatten();
+        let Some((status, history)) =
+            restored.find_map(|it| Some((it, it.lineage_history.as_ref()?)))
+        else {
+            return Ok(());
+        };
+        let servers = [&history.former_servers, session.kit.first_servers()].concat();
+        let responding =
+            other_clusters::responding(&session.dir, &servers, Some(status.lineage_id()));
+        let message = format!(
+            "the cluster that was backed up runs on {}, and the restored one lacks the keys that clients make there",
+            responding.join(", ")
+        );
+        match (responding.is_empty(), settings.force || self.was_running) {
+            (true, _) => {}
+            (false, true) => progress.step(format_args!("! {message}")),
+            (false, false) => bail!(
+                "the restore was not finished, because {message}. Stop those servers after a last backup, or add --force"
+            ),
+        }
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use strongroom_hsm::BackupDescription;
 use strongroom_provisioner::directory::{OwnerDir, read_json, write_json};
 use strongroom_provisioner::{Result, bail};
 use strongroom_wire::backup::BackupContents;
+use strongroom_wire::cure;
 
 use super::{RestoreSettings, is_running};
 
@@ -68,11 +69,14 @@ impl RestoreRecord {
                 Self { had_kit: header.kit, ..Self::default() }
             }
             _ => bail!(
-                "{source} was not restored: {dir} is the directory of {}, whose servers have their keys already. A restore \
-                 needs empty servers, a new --dir and --kit. `strongroom backup compare {}{}` shows what it would change",
+                "{source} was not restored: {dir} is the directory of {}, whose servers have their keys already. A \
+                 restore needs empty servers, a new --dir and --kit. {} shows what it would change",
                 found.cluster_id,
-                header.map_or_else(|| "FILE".to_owned(), |_| source.to_string()),
-                owner_dir.dir_option()
+                cure!(
+                    owner_dir,
+                    "backup compare {}",
+                    header.map_or_else(|| "FILE".to_owned(), |_| source.to_string())
+                )
             ),
         };
         if settings.clear_security_group && record.has_security_group {

@@ -17,6 +17,8 @@ use strongroom_provisioner::driver::{Driver as _, ServerClient};
 use strongroom_provisioner::operations::drill::{backup_age, backup_facts};
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_wire::backup::{BackupContents, SuccessorOptions};
+use strongroom_wire::command;
+use strongroom_wire::cure::CureContext;
 
 use super::RestoreCommand;
 use super::copy::MaskingKeySource;
@@ -129,17 +131,20 @@ fn check_shares(owner_dir: &OwnerDir, server: &ServerClient<'_>, source: &Source
     if shares.needed > 0 && shares.given >= shares.needed {
         return Ok(());
     }
-    let (file, option) = (source.file.display(), owner_dir.dir_option());
+    let show = command!("backup show {} --shares shares", source.file.display());
+    let (show, context) = (show.command_line(&CureContext::default()), owner_dir.cure_context());
+    let [ask, give] = [command!("backup share"), command!("backup share SHARE…")]
+        .map(|it| it.command_line(&context));
     let alternative = match source.header.fleet {
         true => ". The region's backup key works too, if you have it: --backup-key-dir",
         false => "",
     };
     bail!(
         "{} waits for the key holders' shares, and has {} so far:\n  \
-         strongroom backup show {file} --shares shares\n  \
-         strongroom backup share{option} > hsm.pem\n  \
+         {show}\n  \
+         {ask} > hsm.pem\n  \
          (each holder seals their share to hsm.pem, as the manual's page \"The recovery kit is lost\" says)\n  \
-         strongroom backup share SHARE…{option}\n\
+         {give}\n\
          Then repeat this command{alternative}",
         server.location(),
         shares.given

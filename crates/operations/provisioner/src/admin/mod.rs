@@ -4,8 +4,8 @@
 //! that the HSM was started with.
 
 mod backup;
+mod clock;
 mod ownership;
-mod status;
 mod supervision;
 
 use std::io::ErrorKind;
@@ -17,12 +17,13 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use strongroom_description::HsmDescription;
+use strongroom_planner::ReceiptRule;
 use strongroom_protocols::message_kinds::refusal_kind;
 use strongroom_wire::admin::{
     AddHsm, AddHsmReply, AdminOperation, AdminReply, AdminRequest, ConfirmClock, DeviceInfo,
     Initialize, Join, Leave, Load, LoadReply, ManagementLog, ManagementLogReply, RaiseLevel,
-    Recover, RecoverySignature, RecoveryStatement, RecoveryStatementReply, RemovalReply, RemoveHsm,
-    SetQuota, Shutdown, SignedDevice, Status, StatusReply, UnlockAdmin, UpdateAddress, Zeroise,
+    Recover, RecoverySignature, RecoveryStatement, RecoveryStatementReply, RemovalReply, SetQuota,
+    Shutdown, SignedDevice, Status, StatusReply, UnlockAdmin, UpdateAddress, Zeroise,
 };
 use strongroom_wire::limits::{FRAME_BYTES_MAX, RETURN_FRAME_BYTES_MAX};
 use strongroom_wire::message::ClusterCsr;
@@ -30,8 +31,8 @@ use strongroom_wire::refusal::RefusalKind;
 use strongroom_wire::{API_LEVEL_MAX, frame};
 
 pub use self::backup::{BackupTransfer, RESTORE_TIMEOUT};
+pub use self::clock::{CLOCK_SKEW_SECONDS_MAX, clock_offset};
 pub use self::ownership::ownership_of;
-pub use self::status::{CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment, impairment_problem};
 use crate::certificates::pinned_tls;
 use crate::directory::HostDir;
 use crate::{Error, Result, certificates};
@@ -150,18 +151,8 @@ impl AdminClient {
     }
 
     /// Asks a member to remove another one.
-    pub fn remove(&mut self, hsm_id: &str, force: bool) -> Result<RemovalReply> {
-        self.send_removal(RemoveHsm { hsm_id: hsm_id.to_owned(), force, receipt: Vec::new() })
-    }
-
-    /// The same without asking it for a receipt, so that the cluster makes a new key.
-    pub(crate) fn remove_without_receipt(&mut self, hsm_id: &str) -> Result<RemovalReply> {
-        // An invalid receipt has that effect in every version.
-        self.send_removal(RemoveHsm { hsm_id: hsm_id.to_owned(), force: true, receipt: vec![0] })
-    }
-
-    fn send_removal(&mut self, remove: RemoveHsm) -> Result<RemovalReply> {
-        let reply = self.call(AdminOperation::RemoveHsm(remove))?;
+    pub fn remove(&mut self, hsm_id: &str, receipt: ReceiptRule) -> Result<RemovalReply> {
+        let reply = self.call(AdminOperation::RemoveHsm(receipt.request(hsm_id)))?;
         reply.removed.ok_or_else(|| self.incomplete_reply())
     }
 

@@ -48,7 +48,13 @@ impl LineageNotes {
         match storage.read_head(&Self::path(cluster_id, lineage), NOTES_BYTES_MAX) {
             Ok(bytes) => Ok(serde_json::from_slice(&bytes).unwrap_or_default()),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(e) => Err(e),
+            // S3 answers 403 for a missing object if the right to list has a condition on the prefix.
+            Err(e) => match storage.list(&format!("{NOTES_DIR}/{cluster_id}")) {
+                Ok(files) if files.iter().all(|(name, _)| *name != Self::name(lineage)) => {
+                    Ok(Self::default())
+                }
+                _ => Err(e),
+            },
         }
     }
 
@@ -58,7 +64,11 @@ impl LineageNotes {
     }
 
     fn path(cluster_id: &str, lineage: u64) -> String {
-        format!("{NOTES_DIR}/{cluster_id}/{lineage:016x}.json")
+        format!("{NOTES_DIR}/{cluster_id}/{}", Self::name(lineage))
+    }
+
+    fn name(lineage: u64) -> String {
+        format!("{lineage:016x}.json")
     }
 }
 

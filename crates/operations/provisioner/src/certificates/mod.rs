@@ -9,6 +9,7 @@ pub mod pinned_tls;
 use std::net::IpAddr;
 use std::path::Path;
 
+use crate::bail;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PublicKeyData, SanType, SigningKey,
@@ -22,8 +23,8 @@ use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
 use crate::directory::{ClusterDir, KeyFiles, read_file};
-use crate::driver::OperatorCommands;
 use crate::{Error, Result};
+use strongroom_wire::cure::DeploymentMode;
 
 /// The validity of a trial region's certificates.
 const FIRST_YEAR: i32 = 2020;
@@ -124,7 +125,18 @@ pub(crate) fn endorse(
         return Ok(chain);
     }
     if kit.is_none() && !owner.key.exists() {
-        return Err(Error::Usage(OperatorCommands::of(cluster_dir).sign_join()));
+        if cluster_dir.deployment() == DeploymentMode::Servers {
+            bail!(
+                "a server is waiting to join, which needs the recovery kit: repeat `strongroom add`"
+            );
+        }
+        let host = cluster_dir.host();
+        bail!(
+            "cannot add an HSM: the join policy is `owner`, and customerCA.key is not here. Have the owner enrol this host \
+             with the files {} and {}",
+            host.certificate.display(),
+            host.key.display(),
+        );
     }
     let mut join = params_named(strongroom_pki::chain::JOIN_NAME);
     join.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

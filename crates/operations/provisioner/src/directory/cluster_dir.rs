@@ -11,6 +11,7 @@
 //! DIR/last-drill.json       the outcome of the last `backup drill`, for the console
 //! DIR/problems.json         failed backups and deletions, as the control plane reports them
 //! DIR/shared-audit/         exported audit logs that the console's viewers may download
+//! DIR/departed-audit/       the audit logs of the HSMs that have left a cluster of `up`
 //! DIR/lib/                  the client libraries, where there are none beside the program
 //! DIR/setup.lock            exists while `init` or `restore` runs
 //! DIR/changes.lock          locked by a command that changes the HSMs
@@ -25,8 +26,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use strongroom_description::ClusterDescription;
 
 use super::{DevCredentials, HostDir, KeyFiles, read_json, write_json};
-use crate::driver::{CallerIdentity, DeploymentMode};
+use crate::driver::CallerIdentity;
 use crate::{Error, Result};
+use strongroom_wire::cure::{CureContext, DeploymentMode};
 
 /// The file of the signature that `up` makes, in [`ClusterDir::first_signature`].
 pub const FIRST_SIGNATURE_FILE: &str = "signature.der";
@@ -74,6 +76,19 @@ impl ClusterDir {
             DeploymentMode::Servers
         } else {
             DeploymentMode::Up
+        }
+    }
+
+    /// What the directory tells of the cluster, for its cures.
+    pub fn cure_context(&self) -> CureContext {
+        let (description, key) = (self.find().ok().flatten(), self.customer_ca().key);
+        let hsms = description.iter().flat_map(|it| &it.hsms);
+        CureContext {
+            mode: Some(self.deployment()),
+            customer_ca_key: key.exists().then(|| key.display().to_string()),
+            port_offsets: hsms.map(|hsm| hsm.port_offset).collect(),
+            takes_appliances_only: description.is_some_and(|it| it.appliances_only),
+            ..HostDir::cure_context(self)
         }
     }
 

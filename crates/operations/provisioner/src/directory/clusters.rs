@@ -5,11 +5,12 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use strongroom_description::ClusterDescription;
+use strongroom_files::escape::shell_quote;
 
 use super::{ClusterDir, read_json, write_json};
 use crate::directory::Region;
-use crate::driver::DeploymentMode;
 use crate::{Error, Result, usage};
+use strongroom_wire::cure::DeploymentMode;
 
 /// What the control plane has failed to do for a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +45,10 @@ pub fn default(cluster_dir: &ClusterDir) -> Result<ClusterDir> {
             Ok(first.clone())
         }
         several => {
-            let options: Vec<_> = several.iter().map(|(folder, _)| folder.dir_option()).collect();
+            let options: Vec<_> = several
+                .iter()
+                .map(|(it, _)| format!(" --dir {}", shell_quote(&it.cure_context().dir)))
+                .collect();
             Err(usage!("the region has several clusters; choose one:\n{}", options.join("\n")))
         }
     }

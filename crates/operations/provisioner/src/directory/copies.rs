@@ -6,6 +6,8 @@
 use std::time::Duration;
 
 use strongroom_description::HsmDescription;
+use strongroom_files::escape::shell_quote;
+use strongroom_wire::cure;
 
 use super::{ClusterDir, HostDir, Region, clusters, relocation};
 use crate::admin::AdminClient;
@@ -63,10 +65,10 @@ fn check_control_plane(cluster: &ClusterDir) -> Result {
         && before.dir().canonicalize().ok() != here.dir().canonicalize().ok()
     {
         return Err(usage!(
-            "{} is a copy of {}, whose control plane is running and manages the same hosts. Repeat the command with{}",
+            "{} is a copy of {}, whose control plane is running and manages the same hosts. Repeat the command with --dir {}",
             here.dir().display(),
             before.dir().display(),
-            before.dir_option()
+            shell_quote(&before.cure_context().dir)
         ));
     }
     Ok(())
@@ -81,10 +83,7 @@ pub(crate) fn foreign_hsm(cluster: &HostDir, hsm: &HsmDescription, process_id: u
     };
     let cure = match relocation::last_place(&here).filter(runs_there) {
         Some(before) => format!(
-            "This is a copy of {}: use that directory, or stop it first with `strongroom down{}`",
-            before.dir().display(),
-            before.dir_option()
-        ),
+            "This is a copy of {}: use that directory, or stop it first with {}", before.dir().display(), cure!(before, "down")),
         None => "One is a copy of the other: use the directory that the process names, or end the process first"
             .to_owned(),
     };

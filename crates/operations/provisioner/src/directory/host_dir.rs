@@ -9,8 +9,8 @@
 use std::path::{Path, PathBuf};
 
 use strongroom_description::HsmDescription;
-use strongroom_files::escape::shell_quote;
 use strongroom_hsm::{DEVICE_CERTIFICATE_FILE, LOG_FILE, RollbackMarker, ZEROISED_FILE};
+use strongroom_wire::cure::CureContext;
 
 use super::{KeyFiles, Region};
 use crate::driver::Process;
@@ -53,13 +53,10 @@ impl HostDir {
         self.is_default
     }
 
-    /// The option that selects this directory: nothing, or ` --dir DIR`.
-    pub fn dir_option(&self) -> String {
-        if self.is_default {
-            String::new()
-        } else {
-            format!(" --dir {}", shell_quote(&self.dir.display().to_string()))
-        }
+    /// What cures need to name this directory.
+    pub fn cure_context(&self) -> CureContext {
+        let dir = self.dir.display().to_string();
+        CureContext { dir, names_dir: !self.is_default, ..CureContext::default() }
     }
 
     /// Refuses a server's own directory, whose processes and files only that server may touch.

@@ -19,7 +19,8 @@ use strongroom_kit::callers::CallerRole;
 
 use super::{ClusterDir, KeyFiles};
 use crate::Result;
-use crate::driver::{CallerIdentity, DeploymentMode};
+use crate::driver::CallerIdentity;
+use strongroom_wire::cure::DeploymentMode;
 
 /// The [`ClusterDir`] of a cluster of servers. No HSM runs from it.
 #[derive(Clone, Debug)]

@@ -22,9 +22,14 @@ impl RestartMarker {
         self.0.exists()
     }
 
+    /// Creates it.
+    pub fn set(&self) -> Result {
+        std::fs::write(&self.0, "").map_err(Error::file(&self.0))
+    }
+
     /// Runs `restart`. The marker stays if that fails or is interrupted.
     pub fn hold_during(&self, restart: impl FnOnce() -> Result) -> Result {
-        std::fs::write(&self.0, "").map_err(Error::file(&self.0))?;
+        self.set()?;
         restart()?;
         self.remove();
         Ok(())

@@ -8,10 +8,10 @@
 mod agent_client;
 mod backoff;
 pub mod crashes;
-mod deployment;
 mod gateway;
 pub mod host_backup_key;
 mod hosts;
+mod leader;
 pub mod other_clusters;
 mod process;
 mod server_client;
@@ -25,12 +25,13 @@ use std::thread;
 use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_monitoring::HostReport;
 use strongroom_wire::admin::StatusReply;
+use strongroom_wire::cure;
 
 pub use self::agent_client::AgentClient;
 pub use self::backoff::Backoff;
-pub use self::deployment::{DeploymentMode, OperatorCommands};
 pub use self::gateway::{GatewayDirectory, GatewayListeners, GatewayLogin};
 pub use self::hosts::{EnrolledHost, HostRegistry};
+pub use self::leader::connect_to_leader;
 pub use self::process::Process;
 pub(crate) use self::process::has_process_lock;
 pub use self::server_client::ServerClient;
@@ -137,13 +138,16 @@ pub fn in_parallel<H: Sync, T: Send>(
 
 /// The message for an HSM that `up` has failed to start. Only one whose data is lost is worth replacing.
 fn start_failure(host_dir: &HostDir, hsm: &HsmDescription, cause: &str, error: &Error) -> String {
-    let (id, option) = (&hsm.hsm_id, host_dir.dir_option());
+    let id = &hsm.hsm_id;
     let remedy = match error {
         Error::Hsm(strongroom_hsm::Error::Lost(_)) => {
-            format!("`strongroom replace {id}{option}` creates a new HSM in its place")
+            format!("{} creates a new HSM in its place", cure!(host_dir, "replace {}", id))
         }
         _ => {
-            format!("Its data is untouched. Fix the cause, then run `strongroom up{option}` again")
+            format!(
+                "Its data is untouched. Fix the cause, then run {} again",
+                cure!(host_dir, "up")
+            )
         }
     };
     format!("{id} failed to start: {cause}\n{remedy}")

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use strongroom_description::{ClusterDescription, HsmDescription, ServerInfo, ServerLocation};
 use strongroom_monitoring::HostReport;
 use strongroom_protocols::server::{ServerReply, ServerRequest};
+use strongroom_wire::cure;
 
 use super::{Driver, ServerConnection, ServerIdentity, StartOutcome, Supervisor, mirror};
 use crate::admin::AdminClient;
@@ -48,7 +49,7 @@ impl<'a> ServerClient<'a> {
     /// Connects, and checks that the server is this HSM's. So a removed server can't pose as a member.
     pub fn open(&self) -> Result<ServerConnection> {
         let connection = ServerConnection::open(self.cluster_dir, self.location)?;
-        let (id, option) = (&self.hsm.hsm_id, self.cluster_dir.dir_option());
+        let id = &self.hsm.hsm_id;
         let server = self.location.to_string();
         match &connection.identity {
             ServerIdentity::Claimed(shown) if shown == id => Ok(connection),
@@ -57,7 +58,7 @@ impl<'a> ServerClient<'a> {
                 Err(Error::ServerUnreachable { server, problem })
             }
             ServerIdentity::Unclaimed => {
-                let cure = Some(format!("`strongroom replace {server}{option}`"));
+                let cure = Some(cure!(self.cluster_dir, "replace {}", server));
                 Err(Error::ServerEmpty { server, hsm_id: id.clone(), cure })
             }
         }

@@ -19,6 +19,7 @@ use strongroom_protocols::server::{
     channel_binding, read_line, read_refusal_kind, write_line,
 };
 use strongroom_wire::PORT_SUPERVISOR;
+use strongroom_wire::cure;
 use strongroom_wire::refusal::RefusalKind;
 
 use crate::certificates::{self, pinned_tls};
@@ -227,9 +228,10 @@ fn identity(cluster_dir: &ClusterDir) -> Result<CallerIdentity> {
     }
     let identities = CallerRole::STORED.map(|role| OwnerDir::new(cluster_dir).caller(role));
     let files = identities.into_iter().find(|files| files.key.exists()).ok_or_else(|| {
-        let (dir, option) = (cluster_dir.dir().display(), cluster_dir.dir_option());
+        let dir = cluster_dir.dir().display();
         usage!(
-            "{dir} has neither operator.key nor viewer.key: `strongroom renew{option}` writes them"
+            "{dir} has neither operator.key nor viewer.key: {} writes them",
+            cure!(cluster_dir, "renew")
         )
     })?;
     let certificate = crate::directory::read_file(

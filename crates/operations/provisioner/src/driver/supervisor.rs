@@ -15,6 +15,7 @@ use strongroom_hsm::{
 use strongroom_monitoring::HostReport;
 use strongroom_seal::write_atomically;
 use strongroom_seal_providers::SealSettingExt;
+use strongroom_wire::cure;
 
 use super::process::{has_process_lock, is_locked};
 use super::{Driver, Process, StartOutcome};
@@ -50,9 +51,9 @@ impl Driver for Supervisor<'_> {
         if self.is_running()? {
             if foreground {
                 bail!(
-                    "{} is already running; `strongroom down{}` stops it",
+                    "{} is already running; {} stops it",
                     hsm.hsm_id,
-                    host_dir.dir_option()
+                    cure!(self.host_dir, "down")
                 );
             }
             return Ok(StartOutcome::AlreadyRunning);
@@ -259,14 +260,15 @@ impl<'a> Supervisor<'a> {
                 (Err(e @ (Error::NotRunning(_) | Error::Unreachable { .. })), Some(process)) => {
                     // Wait only briefly: it may be about to listen.
                     if !process.wait_for_exit(POLL_INTERVAL)? && Instant::now() > deadline {
-                        let (id, option) = (&self.hsm.hsm_id, self.host_dir.dir_option());
+                        let id = &self.hsm.hsm_id;
                         let cause = if matches!(e, Error::NotRunning(_)) {
                             String::new()
                         } else {
                             format!(" ({e})")
                         };
                         let problem = format!(
-                            "the process of {id} does not respond{cause}; `strongroom down{option}` stops it"
+                            "the process of {id} does not respond{cause}; {} stops it",
+                            cure!(self.host_dir, "down")
                         );
                         return Err(Error::Program { program: "the HSM", problem });
                     }

@@ -1,6 +1,7 @@
 //! Lets HSMs go on with older copies of their disks.
 
 use serde_json::json;
+use strongroom_wire::cure;
 use strongroom_wire::position::DiskPosition;
 
 use crate::directory::{ClusterDir, clusters, markers};
@@ -36,7 +37,8 @@ pub fn run(cluster_dir: &ClusterDir, hsm_ids: &[String], progress: &Progress) ->
         ));
     }
     progress.line(format_args!(
-        "Run `strongroom up` to start the stopped HSMs. A control plane restarts its HSMs by itself."
+        "Run {} to start the stopped HSMs. A control plane restarts its HSMs by itself.",
+        cure!(cluster_dir, "up")
     ));
     Ok(())
 }

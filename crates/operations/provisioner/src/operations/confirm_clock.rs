@@ -7,7 +7,7 @@ use strongroom_pki::calendar;
 
 use crate::admin::{CLOCK_SKEW_SECONDS_MAX, clock_offset};
 use crate::directory::{ClusterDir, clusters};
-use crate::reconcile::members;
+use crate::driver::connect_to_leader;
 use crate::{Progress, Result, bail, driver};
 
 /// Confirms the clock of each cluster in the directory, and then calls `confirm_control_plane` with the control plane's
@@ -34,7 +34,7 @@ pub fn run(
                 bail!("{offset}: correct the wrong clock first");
             }
         }
-        confirmable.push(members::connect_to_leader(&cluster, &hsms)?);
+        confirmable.push(connect_to_leader(&cluster, &hsms)?);
     }
     for (mut hsm, status) in confirmable {
         // Below that level nothing is held.

@@ -12,12 +12,13 @@ use strongroom_monitoring::DrillResult;
 use strongroom_pki::calendar;
 use strongroom_protocols::server::ServerRequest;
 use strongroom_wire::backup::BackupContents;
+use strongroom_wire::cure;
 
 use super::temporary_cluster::TemporaryCluster;
 use crate::admin::BackupTransfer;
 use crate::directory::{ClusterDir, write_json};
+use crate::driver::connect_to_leader;
 use crate::driver::{self, ServerClient};
-use crate::reconcile::members;
 use crate::{Error, Progress, Result};
 
 /// Restores a backup into a throw-away cluster. Prints the outcome, and notes it for the console.
@@ -44,8 +45,8 @@ pub fn run(
     if outcome.is_ok() {
         notify_servers(cluster_dir, progress)?;
     } else {
-        let cure = format!("strongroom backup create{}", cluster_dir.dir_option());
-        progress.line(format_args!("! If the stored file is damaged, run `{cure}`, and repeat."));
+        let cure = cure!(cluster_dir, "backup create");
+        progress.line(format_args!("! If the stored file is damaged, run {cure}, and repeat."));
     }
     let drill = DrillResult {
         time: calendar::now(),
@@ -127,7 +128,7 @@ fn restore_and_compare(
     progress.step("compared: the restored cluster matches the backup");
     drop(temporary);
 
-    let live = members::connect_to_leader(cluster_dir, &description.hsms)
+    let live = connect_to_leader(cluster_dir, &description.hsms)
         .and_then(|(mut hsm, _)| hsm.transfer_backup(file, &transfer(false)));
     progress.set(
         live.as_ref()

@@ -1,10 +1,9 @@
-//! What an operator does to a cluster besides reconciling it: one module for each command.
+//! What an operator does to a cluster besides changing its members: one module for each command.
 
 pub mod accept_loss;
 pub mod confirm_clock;
 pub mod drill;
 pub mod recover;
-pub mod remove;
 pub mod renew;
 pub mod temporary_cluster;
-pub mod upgrade;
+pub mod zeroise;

@@ -10,11 +10,13 @@ use strongroom_description::HsmDescription;
 use strongroom_kit::RecoveryKit;
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{HsmState, RecoverySignature, RecoveryStatementReply, StatusReply};
+use strongroom_wire::command;
+use strongroom_wire::cure;
 
 use crate::admin::AdminClient;
 use crate::directory::{ClusterDir, clusters, read_file};
-use crate::driver::OperatorCommands;
 use crate::{Error, Progress, Result, bail, certificates, driver, usage};
+use strongroom_wire::cure::Procedure;
 
 /// The time for the other survivors to rejoin the one that has restarted the cluster.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,7 +57,7 @@ pub fn run(
         return Ok(members);
     }
     check_fencing(&description.hsms, &statuses, request.survivors, progress)?;
-    let survivors = survivors(&description.hsms, statuses, request.survivors)?;
+    let survivors = survivors(&cluster_dir, &description.hsms, statuses, request.survivors)?;
     let (mut admin, reply) = prepare(&cluster_dir, &survivors)?;
     let signed_before = !request.signatures.is_empty();
     let file = cluster_dir.recovery_statement();
@@ -97,11 +99,11 @@ pub fn run(
         std::thread::sleep(POLL_INTERVAL);
     }
     progress.line(format_args!(
-        "The cluster continues with {} of {} HSMs. {}; `strongroom status{option}` lists the remaining steps.",
+        "The cluster continues with {} of {} HSMs. {}; {} lists the remaining steps.",
         survivors.len(),
         description.hsms.len(),
-        OperatorCommands::of(&cluster_dir).replace_removed_hsms(),
-        option = cluster_dir.dir_option(),
+        Procedure::ReplaceRemovedHsms.print(&cluster_dir.cure_context()),
+        cure!(cluster_dir, "status")
     ));
     Ok(ids)
 }
@@ -175,6 +177,7 @@ fn prepare(
 
 /// The HSMs to go on with: those that are named, else those that answer and have the keys on a current disk.
 fn survivors(
+    cluster_dir: &ClusterDir,
     hsms: &[HsmDescription],
     statuses: Vec<Result<StatusReply>>,
     named: &[String],
@@ -202,9 +205,11 @@ fn survivors(
         }
     }
     if survivors.is_empty() && has_older {
-        let message = "cannot recover: only HSMs with older disks respond. Start the others. If they are lost for good, \
-                       `strongroom status` says how to continue from an older disk";
-        return Err(Error::NoLeader(message.to_owned()));
+        return Err(Error::NoLeader(format!(
+            "cannot recover: only HSMs with older disks respond. Start the others. If they are lost for good, {} says \
+             how to continue from an older disk",
+            cure!(cluster_dir, "status")
+        )));
     }
     Ok(survivors)
 }
@@ -220,15 +225,15 @@ fn signature_from(pair: &str) -> Result<RecoverySignature> {
 }
 
 fn how_to_sign(cluster_dir: &ClusterDir, statement: &Path, threshold: u32) -> String {
-    let option = cluster_dir.dir_option();
+    let recover = command!("recover").command_line(&cluster_dir.cure_context());
     format!(
         "\nNothing has changed yet. Recovery needs the signatures of {threshold} of the recovery keys (of \
          customerCA if none are set) over {file}:\n  \
          openssl dgst -sha256 -sign KEY.pem -out KEY.sig {file}\n  \
          openssl pkey -in KEY.pem -pubout -out KEY.pub\n  \
-         strongroom recover{option} --signature KEY.pub:KEY.sig …\n\
+         {recover} --signature KEY.pub:KEY.sig …\n\
          or, if the keys are here (such as the customerCA.key that `up` created):\n  \
-         strongroom recover{option} --sign-with KEY.pem …",
+         {recover} --sign-with KEY.pem …",
         file = statement.display(),
     )
 }

@@ -20,8 +20,9 @@ use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
 use strongroom_pki::{Certificate, calendar};
 
 use crate::certificates::expiry;
+use crate::client_config;
 use crate::directory::{ClusterDir, clusters};
-use crate::reconcile::{client_config, members};
+use crate::driver::connect_to_leader;
 use crate::{Error, Progress, Result, bail, certificates, driver};
 
 /// Where renewed certificates come from.
@@ -182,7 +183,7 @@ fn renew_cluster(
     if new.expires() > old.expires() {
         let [new, ca] =
             [&new, &ca].map(|certificate| pem::encode("CERTIFICATE", certificate.der()));
-        members::connect_to_leader(folder, &hsms)?.0.initialize(new, ca)?;
+        connect_to_leader(folder, &hsms)?.0.initialize(new, ca)?;
     }
     report(progress, id, &old, &new);
     Ok(true)

@@ -151,11 +151,16 @@ impl BackupCatalog {
         older
     }
 
-    /// Whether the backups up to one that was seen before are gone, and retention does not explain it. A manual backup
-    /// since then accepts the loss.
+    /// Whether a scheduled or manual backup that was seen before is gone, and retention does not explain it. A manual
+    /// backup since then accepts the loss.
     pub(super) fn has_lost(&self, seen: BackupPosition, kept: usize) -> bool {
-        self.of_kind(BackupKind::Scheduled).all(|name| name.position > Some(seen))
-            && self.of_kind(BackupKind::Scheduled).count() < kept
+        // It may no longer be this cluster's, after a recovery.
+        let is_seen = |name: &BackupName| {
+            name.kind != BackupKind::Change && name.position.unwrap_or_default() == seen
+        };
+        !self.files.keys().any(is_seen)
+            && self.of_kind(BackupKind::Scheduled).filter(|it| it.position > Some(seen)).count()
+                < kept
             && self.of_kind(BackupKind::Manual).all(|name| name.position < Some(seen))
     }
 
@@ -334,5 +339,7 @@ mod tests {
         assert!(!has_lost(&[name(0, 5, Scheduled)]));
         assert!(!has_lost(&[name(0, 6, Scheduled), name(0, 7, Scheduled)]));
         assert!(!has_lost(&[name(0, 6, Manual)]));
+        let older_copy = [name(0, 2, Scheduled), name(0, 3, Scheduled), name(0, 4, Manual)];
+        assert!(has_lost(&older_copy));
     }
 }

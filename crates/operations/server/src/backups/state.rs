@@ -12,8 +12,10 @@ use strongroom_provisioner::directory::{read_json, write_json};
 use strongroom_provisioner::operations::drill::age_text;
 use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::backup::{BackupPosition, BackupReport, DivergedBackup, RecentBackup};
+use strongroom_wire::cure::{Advice, Procedure};
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::ClusterPhase;
+use strongroom_wire::{advice, command};
 
 use super::budget::BackupBudget;
 use super::catalog::BackupCatalog;
@@ -67,7 +69,7 @@ struct BackupRecord {
     lineage: u64,
     fence: u64,
     members: BTreeSet<String>,
-    /// A destination, with the fence and index of the newest scheduled backup that was seen there.
+    /// A destination, with the fence and index of the newest scheduled or manual backup that was seen there.
     seen: Option<(String, u64, u64)>,
     /// When the oldest unsaved change was seen, in seconds since 1970.
     exposed_since: Option<u64>,
@@ -182,9 +184,9 @@ impl BackupState {
             self.catalog.has_lost(BackupPosition { lineage, fence, index }, settings.backups_kept)
         });
         if !self.has_lost_backups {
-            let newest = self.catalog.of_kind(BackupKind::Scheduled).next_back();
+            let newest = self.catalog.readable().rfind(|(name, _)| name.kind != BackupKind::Change);
             self.record.seen = newest
-                .map(|it| it.position.unwrap_or_default())
+                .map(|(name, _)| name.position.unwrap_or_default())
                 .map(|it| (destination, it.fence, it.index));
         }
     }
@@ -262,31 +264,33 @@ impl BackupState {
     }
 
     /// Each message is about "it", the server.
-    pub(crate) fn problems(&self, settings: &ServerSettings) -> Vec<(ProblemKind, String)> {
+    pub(crate) fn problems(&self, settings: &ServerSettings) -> Vec<(ProblemKind, Advice)> {
         let (destination, mut found) = (settings.backup_destination(), Vec::new());
         if settings.backup_to.is_none() {
-            let message =
-                "its backups are on its own disk, and are lost with it: start it with --backup-to";
-            found.push((ProblemKind::BackupsOnOwnDisk, message.to_owned()));
+            let message = advice![
+                "its backups are on its own disk, and are lost with it: ",
+                Procedure::MoveBackups
+            ];
+            found.push((ProblemKind::BackupsOnOwnDisk, message));
         } else if self.is_on_data_file_system {
             let message = format!(
                 "its backups in {destination} are on the file system of its data, and are lost with it: mount your \
                  backup storage there"
             );
-            found.push((ProblemKind::BackupsOnOwnDisk, message));
+            found.push((ProblemKind::BackupsOnOwnDisk, message.into()));
         }
         if self.has_lost_backups {
             let message = format!(
                 "its earlier backups are missing from {destination}: mount that storage again, or put the files back. \
-                 If they are gone for good, run `strongroom backup create`"
+                 If they are gone for good, run "
             );
-            found.push((ProblemKind::BackupsMissing, message));
+            found.push((ProblemKind::BackupsMissing, advice![message, command!("backup create")]));
         }
         if let Some(error) = &self.deletion_error {
             let message = format!(
                 "it cannot delete old backups: {error}. If that is on purpose, let the storage expire them"
             );
-            found.push((ProblemKind::BackupDeletion, message));
+            found.push((ProblemKind::BackupDeletion, message.into()));
         }
         let planned = if settings.backup_budget_bytes == 0 {
             settings.backup_interval
@@ -294,11 +298,14 @@ impl BackupState {
             Duration::ZERO
         };
         if let Some(age) = self.exposure().filter(|age| *age > planned + OVERDUE) {
-            let message = format!(
-                "a change from {} ago is in no backup at {destination}: run `strongroom backup create`. If that works, \
-                 raise the server's --backup-budget",
-                age_text(age.as_secs())
-            );
+            let message = advice![
+                format!(
+                    "a change from {} ago is in no backup at {destination}: run ",
+                    age_text(age.as_secs())
+                ),
+                command!("backup create"),
+                ". If that works, raise the server's --backup-budget",
+            ];
             found.push((ProblemKind::BackupOverdue, message));
         }
         found

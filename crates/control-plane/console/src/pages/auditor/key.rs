@@ -6,9 +6,10 @@ use maud::{Markup, html};
 use serde_json::Value;
 use strongroom_audit_tools::keys::{KeyInventory, KeyRow};
 use strongroom_files::escape;
+use strongroom_wire::command;
 use strongroom_wire::message::ListKeys;
 
-use super::{directory, failure, keys, problem_notice, records, table, warnings};
+use super::{command_line, failure, keys, problem_notice, records, table, warnings};
 use crate::auditor::{AuditorAccess, HISTORY_DAYS, KeyHistory};
 use crate::context::RequestContext;
 use crate::inspector::StatusLevel;
@@ -39,10 +40,7 @@ pub(super) fn page(
     let title = found
         .as_ref()
         .map_or_else(|| reference.clone(), |(key, _)| escape::line(&key.key_name()).into_owned());
-    let query = format!(
-        "strongroom audit query --dir {} --key {reference} --since 30d",
-        directory(context)?
-    );
+    let query = command_line(context, command!("audit query --key {} --since 30d", reference))?;
     let body = html! {
         (heading(&title, html! { "Key " (reference) }))
         @match &found {

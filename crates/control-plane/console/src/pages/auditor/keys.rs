@@ -3,9 +3,10 @@
 use maud::{Markup, html};
 use strongroom_audit_tools::keys::{KeyInventory, KeyRow};
 use strongroom_files::escape;
+use strongroom_wire::command;
 use strongroom_wire::message::ListKeys;
 
-use super::{checkbox, directory, failure, field, problem_notice, table, warnings};
+use super::{checkbox, command_line, failure, field, problem_notice, table, warnings};
 use crate::auditor::AuditorAccess;
 use crate::context::RequestContext;
 use crate::inspector::StatusLevel;
@@ -77,7 +78,7 @@ pub(super) fn page(context: &RequestContext<'_>, auditor: &AuditorAccess) -> Res
         }
         details {
             summary { "Export all keys" }
-            (commands(&[&format!("strongroom keys --dir {} --csv > keys.csv", directory(context)?)]))
+            (commands(&[&(command_line(context, command!("keys --csv"))? + " > keys.csv")]))
         }
     };
     Ok(Page::still(NavigationItem::Keys, "Keys", body))

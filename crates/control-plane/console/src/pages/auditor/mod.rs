@@ -8,6 +8,8 @@ mod users;
 use hyper::StatusCode;
 use maud::{Markup, html};
 use strongroom_files::escape;
+use strongroom_wire::command;
+use strongroom_wire::cure::Cure;
 
 use crate::auditor::AuditorAccess;
 use crate::context::RequestContext;
@@ -39,17 +41,17 @@ fn how_to_log_in(context: &RequestContext<'_>, title: &str) -> Result<Markup> {
         (heading(title, "This page needs an auditor's login. The console never asks for a password in the browser."))
         section.card.stack {
             p { "Stop the console, and start it again with an auditor's name in place of NAME:" }
-            (commands(&[&format!("strongroom console --dir {} --login NAME", directory(context)?)]))
+            (commands(&[&command_line(context, command!("console --login NAME"))?]))
             p { "If there is no auditor yet, an admin makes one:" }
             (commands(&["cloudhsm-cli user create --username NAME --role auditor"]))
         }
     })
 }
 
-/// The cluster's directory, quoted for a shell.
-fn directory(context: &RequestContext<'_>) -> Result<String> {
+/// A command for the console's one cluster.
+fn command_line(context: &RequestContext<'_>, command: Cure) -> Result<String> {
     let cluster = context.clusters()?.pop().ok_or_else(|| PageError::not_found("cluster"))?;
-    Ok(context.folder(&cluster).dir)
+    Ok(context.folder(&cluster).line(command))
 }
 
 /// A failure of the cluster, or its refusal of a filter.

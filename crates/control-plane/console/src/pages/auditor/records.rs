@@ -4,8 +4,9 @@ use maud::{Markup, html};
 use serde_json::Value;
 use strongroom_audit_tools::query::RecordFilter;
 use strongroom_files::escape;
+use strongroom_wire::command;
 
-use super::{checkbox, directory, field, problem_notice, warnings};
+use super::{checkbox, command_line, field, problem_notice, warnings};
 use crate::auditor::{AuditorAccess, RECORDS_MAX};
 use crate::context::RequestContext;
 use crate::inspector::StatusLevel;
@@ -69,7 +70,7 @@ pub(super) fn page(context: &RequestContext<'_>, auditor: &AuditorAccess) -> Res
         }
         details {
             summary { "Search in a terminal" }
-            (commands(&[&format!("strongroom audit query --dir {} --since 1d", directory(context)?)]))
+            (commands(&[&command_line(context, command!("audit query --since 1d"))?]))
         }
     };
     Ok(Page { is_live: found.is_none(), ..Page::still(NavigationItem::Audit, "Audit", body) })

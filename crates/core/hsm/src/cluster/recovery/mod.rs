@@ -20,14 +20,12 @@ use strongroom_cluster::{ExitReason, MemberRole, NodeStatus};
 use strongroom_vault::{Command, MajorityContact, Member as MemberRecord, NodeId, Replicator as _};
 use strongroom_wire::admin::{Recover, RecoveryStatement, RecoveryStatementReply};
 use strongroom_wire::limits::RECOVERY_STATEMENT_BYTES_MAX;
-use strongroom_wire::peer::{
-    LogId, LogPositionReply, LogPositionRequest, PeerOperation, PeerResult,
-};
+use strongroom_wire::peer::{LogPositionReply, LogPositionRequest, PeerOperation, PeerResult};
 
 pub(crate) use self::statement::RecoveryError;
 use self::statement::{RecoveryAuthority, RecoveryPlan, SurvivorReport};
 use crate::Error;
-use crate::cluster::{UNEXPECTED_REPLY, call_member, cut_off_ms};
+use crate::cluster::{UNEXPECTED_REPLY, call_member};
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
 use crate::service::propose;
@@ -41,18 +39,11 @@ const LEAD_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
 
 /// How far this HSM has come.
-pub(crate) fn survey(member: &Member) -> LogPositionReply {
-    let status = member.node.status();
-    let state = member.node.state().read();
-    let seen =
-        member.service.as_ref().map_or(0, |service| service.engine.newest_seen_by_clients().0);
+pub(crate) fn survey(member: &Member, request: &LogPositionRequest) -> LogPositionReply {
     LogPositionReply {
-        last: Some(LogId { term: status.last_term, leader: 0, index: status.last_log }),
-        applied: state.applied().0,
-        applied_ms: state.time_ms(),
-        seen,
-        cut_off_ms: cut_off_ms(&status),
+        seen: member.service.as_ref().map_or(0, |it| it.engine.newest_seen_by_clients().0),
         removing: member.removing.get().unwrap_or_default().0,
+        ..member.node.survey(request)
     }
 }
 
@@ -85,7 +76,11 @@ pub(crate) fn prepare(
     check_majority_lost(&status, &nodes.collect::<Vec<_>>()).map_err(|e| e.to_string())?;
     let surveyed = survivors.into_iter().map(|survivor| {
         let own = survivor.node == member.membership.node();
-        let reply = if own { Ok(survey(member)) } else { ask(hsm, member, survivor) };
+        let reply = if own {
+            Ok(survey(member, &LogPositionRequest::default()))
+        } else {
+            ask(hsm, member, survivor)
+        };
         let reply = reply.map_err(|e| format!("{}: {e}", survivor.hsm_id))?;
         if reply.cut_off_ms == 0 {
             return Err(format!(
@@ -125,7 +120,7 @@ pub(crate) fn prepare(
 }
 
 fn ask(hsm: &Hsm, member: &Member, survivor: &MemberRecord) -> Result<LogPositionReply, String> {
-    let operation = PeerOperation::Survey(LogPositionRequest {});
+    let operation = PeerOperation::Survey(LogPositionRequest::default());
     match call_member(hsm, member, survivor, operation, SURVEY_TIMEOUT)? {
         PeerResult::Survey(reply) => Ok(reply),
         _ => Err(UNEXPECTED_REPLY.to_owned()),
@@ -160,7 +155,7 @@ fn check_majority_lost(status: &NodeStatus, survivors: &[NodeId]) -> Result<(), 
 /// its log.
 fn check_newest(member: &Member, statement: &RecoveryPlan) -> Result<(), RecoveryError> {
     let newest = statement.survivors.first().ok_or(RecoveryError::NoStatement)?;
-    let own = survey(member);
+    let own = survey(member, &LogPositionRequest::default());
     if newest.node != member.membership.node().0 || member.membership.witness {
         return Err(RecoveryError::NotNow(format!(
             "{} has the newest log of the survivors: run the recovery on that HSM",

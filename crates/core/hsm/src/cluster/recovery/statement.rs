@@ -172,9 +172,12 @@ impl RecoveryPlan {
     fn missing(&self) -> Vec<String> {
         let Some(newest) = self.survivors.first() else { return Vec::new() };
         let next = newest.applied.saturating_add(1);
+        // An HSM counts its time without a majority only from its last start.
         let mut lines = vec![format!(
-            "changes from number {next} on may be missing, if only the lost HSMs had them. The survivors last reached a majority {} ms ago",
-            self.survivors.iter().map(|survivor| survivor.cut_off_ms).min().unwrap_or(0)
+            "changes from number {next} on may be missing, if only the lost HSMs had them. The survivors last reached a \
+             majority at least {} ms ago, and their last change is {} ms old",
+            self.survivors.iter().map(|survivor| survivor.cut_off_ms).min().unwrap_or(0),
+            self.made_ms.saturating_sub(newest.applied_ms)
         )];
         let seen = self.survivors.iter().map(|survivor| survivor.seen).max().unwrap_or(0);
         lines.push(if seen > newest.applied {
@@ -328,6 +331,16 @@ mod tests {
         statement.put_newest_first();
         let order: Vec<_> = statement.survivors.iter().map(|survivor| survivor.node).collect();
         assert_eq!(order, [2, 3, 1]);
+    }
+
+    #[test]
+    fn restarted_survivor_does_not_shorten_the_period_of_missing_changes() {
+        let mut plan = RecoveryPlan { made_ms: 100_000, ..statement() };
+        plan.survivors[0].applied_ms = 76_000;
+        assert!(
+            plan.missing()[0]
+                .ends_with("at least 5000 ms ago, and their last change is 24000 ms old")
+        );
     }
 
     #[test]

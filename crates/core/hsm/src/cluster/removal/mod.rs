@@ -1,52 +1,106 @@
-//! How a member leaves its cluster: the cluster agrees first, and the member destroys its secrets last.
-//!
-//! ```text
-//! provisioner ── RemoveHsm ──▶ a member: checks the others, waits for the leaver's release in the log
-//!                              ── Leave (2225) ──▶ the leaver: checks the others, destroys its secrets on disk
-//!                              ◀── receipt ─────
-//!                 RemoveMember { receipt } in the log; the leaver ends
-//! provisioner ── Leave ──────▶ the leaver: all of that by itself
-//! ```
-//! Below level 3 there is no release: [`safety_check`] alone decides, and the leaver votes on with the secrets in its
-//! memory until it is removed.
-//!
-//! Without a receipt, a member is only removed if that is forced, and then the cluster makes a new key for the owner to
-//! sign.
+//! This process's part in a removal. [`strongroom_cluster::removal`] decides.
 
 mod receipt;
-mod safety_check;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
-use strongroom_cluster::{DEPARTURE_TIMEOUT, MemberRole};
+use strongroom_cluster::removal::{self, RemovalFlag, RemovalGuard, RemovalHost, Requirement};
+use strongroom_cluster::{MemberRole, MemberStatus, Node, Transport as _};
 use strongroom_vault::level::AGREES_ON_DEPARTURES;
-use strongroom_vault::{
-    Command, Departure, MajorityContact, Member as MemberRecord, NodeId, Replicator as _,
-};
+use strongroom_vault::{Member as MemberRecord, NodeId, Replicator as _};
 use strongroom_wire::admin::{RemovalReply, RemoveHsm};
 use strongroom_wire::leaving::{LeaveAnswer, LeaveMessage, ReceiptStatement};
-use strongroom_wire::peer::{Leave, PeerOperation, PeerResult};
+use strongroom_wire::peer::{
+    Leave, LogPositionReply, LogPositionRequest, PeerOperation, PeerRequest, PeerResult,
+};
 
 use self::receipt::{check_receipt, sign_receipt};
-pub(crate) use self::safety_check::RemovalFlag;
-use self::safety_check::{CheckError, RemovalGuard, Requirement};
 use crate::certificates::P256Key;
-use crate::cluster::{UNEXPECTED_REPLY, call_member, hand_over};
+use crate::cluster::{UNEXPECTED_REPLY, call_member, hand_over, recovery};
 use crate::hsm::{Hsm, Member};
+use crate::lock;
 use crate::os::clock;
-use crate::service::propose;
-use crate::{Error, lock};
 
 /// The time for a leaver to check the others, hand over leadership, destroy its secrets and say so, on a fast disk.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
-/// A slow disk adds the time of this many writes to a release: an election, two membership entries, and the decision.
-const WRITES_PER_RELEASE_MAX: u32 = 40;
 /// A leaver ends after this long, whether or not it has heard of its removal. On a busy machine that may take long, and
 /// of two HSMs the other one is lost without it.
 const LEAVER_LIFE: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(20);
+
+struct MemberProcess<'a> {
+    hsm: &'a Hsm,
+    member: &'a Member,
+}
+
+impl RemovalHost for MemberProcess<'_> {
+    fn node(&self) -> &Node {
+        &self.member.node
+    }
+
+    fn is_witness(&self) -> bool {
+        self.member.membership.witness
+    }
+
+    fn flag(&self) -> &RemovalFlag {
+        &self.member.removing
+    }
+
+    fn survey(&self, members: &[MemberStatus], timeout: Duration) -> Vec<Option<LogPositionReply>> {
+        let (Self { hsm, member }, status) = (self, self.member.node.status());
+        let ask = |other: &MemberStatus| {
+            if other.node == status.node {
+                return Some(recovery::survey(member, &LogPositionRequest::default()));
+            }
+            let request = PeerRequest {
+                fence: status.fence,
+                from: status.node.0,
+                to: other.node.0,
+                delays: None,
+                operation: Some(PeerOperation::Survey(LogPositionRequest::default())),
+                disk_room: None,
+            };
+            let call = hsm.transport.as_ref()?.call(other.node, &other.peer, request, timeout);
+            match hsm.runtime.block_on(call).ok()?.result? {
+                PeerResult::Survey(reply) => Some(reply),
+                _ => None,
+            }
+        };
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = members.iter().map(|other| scope.spawn(|| ask(other))).collect();
+            let answers = threads.into_iter().map(|thread| thread.join());
+            answers.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+        })
+    }
+
+    fn ask_to_leave(&self, leaver: &MemberRecord) -> Result<Vec<u8>, String> {
+        let cluster_id = self.member.node.state().read().cluster_id().to_owned();
+        let message = LeaveMessage { cluster_id, hsm_id: leaver.hsm_id.clone() };
+        let operation = PeerOperation::Leave(Leave { request: message.encode_to_vec() });
+        match call_member(self.hsm, self.member, leaver, operation, LEAVE_TIMEOUT)? {
+            PeerResult::Leave(reply) => {
+                let answer = LeaveAnswer::parse(&reply.reply).map_err(|e| e.to_string())?;
+                if answer.refusal.is_empty() { Ok(answer.receipt) } else { Err(answer.refusal) }
+            }
+            _ => Err(UNEXPECTED_REPLY.to_owned()),
+        }
+    }
+
+    fn check_receipt(&self, receipt: &[u8], leaver: &MemberRecord) -> Result<(), String> {
+        let cluster_id = self.member.node.state().read().cluster_id().to_owned();
+        check_receipt(receipt, leaver, &cluster_id).map(drop).map_err(|e| e.to_string())
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.hsm.started.elapsed()
+    }
+
+    fn sleep(&self, duration: Duration) {
+        std::thread::sleep(duration);
+    }
+}
 
 /// Removes a member.
 ///
@@ -57,98 +111,10 @@ pub(crate) fn remove(
     member: &Member,
     asked: &RemoveHsm,
 ) -> Result<RemovalReply, String> {
-    let (leaver, cluster_id) = {
-        let state = member.node.state().read();
-        let leaver = state.members().find(|other| other.hsm_id == asked.hsm_id).cloned();
-        (leaver, state.cluster_id().to_owned())
-    };
-    let leaver =
-        leaver.ok_or_else(|| format!("{} is not a member of the cluster", asked.hsm_id))?;
-    let own = leaver.node == member.membership.node();
-    if own && asked.receipt.is_empty() {
+    if asked.hsm_id == hsm.secrets.hsm_id && asked.receipt.is_empty() {
         return leave_by_itself(hsm, member);
     }
-    let no_receipt = |problem: String| {
-        format!(
-            "{} gave no receipt that it destroyed its secrets ({problem}). If it is lost, remove it by force: the \
-             owner then has to sign a new cluster key",
-            leaver.hsm_id
-        )
-    };
-    let verify = |receipt: Vec<u8>| match check_receipt(&receipt, &leaver, &cluster_id) {
-        Ok(_) => Ok(receipt),
-        Err(e) => Err(e.to_string()),
-    };
-    let may_force = asked.force && !own;
-    let given = (!asked.receipt.is_empty()).then(|| verify(asked.receipt.clone()));
-    let requirement = match &given {
-        // A release is final, so fail before it.
-        Some(Err(problem)) if !may_force => return Err(no_receipt(problem.clone())),
-        None if !may_force => Requirement::CleanRemoval,
-        _ => Requirement::Removal,
-    };
-    let _guard = agree(hsm, member, leaver.node, requirement).map_err(|error| match error {
-        AgreementError::Check(CheckError::LeaverSilent) => no_receipt(error.to_string()),
-        error => format!("cannot remove {}: {error}", leaver.hsm_id),
-    })?;
-    let ask = || ask_to_leave(hsm, member, &leaver, &cluster_id).and_then(verify);
-    let receipt = match given.unwrap_or_else(ask) {
-        Ok(receipt) => receipt,
-        Err(problem) if may_force => {
-            tracing::warn!(
-                hsm = leaver.hsm_id,
-                "the HSM is removed without a receipt that it destroyed its secrets: {problem}"
-            );
-            Vec::new()
-        }
-        Err(problem) => return Err(no_receipt(problem)),
-    };
-    expel(member, leaver.node, !receipt.is_empty()).map_err(|e| e.to_string())?;
-    let generation = member.node.state().read().generation();
-    Ok(RemovalReply { receipt, generation })
-}
-
-/// Why the cluster has not agreed to a removal.
-#[derive(Debug, thiserror::Error)]
-enum AgreementError {
-    #[error("this HSM cannot reach a majority, so the cluster could not record the removal")]
-    CutOff,
-    #[error(transparent)]
-    Check(#[from] CheckError),
-    #[error(transparent)]
-    Proposal(#[from] Error),
-    #[error("the leader could not move its vote to the other members; check that they all respond")]
-    Cancelled,
-}
-
-/// Checks that the cluster can do without a member and, from level 3 on, waits until the log has released it.
-fn agree<'a>(
-    hsm: &Hsm,
-    member: &'a Member,
-    leaver: NodeId,
-    requirement: Requirement,
-) -> Result<RemovalGuard<'a>, AgreementError> {
-    if member.node.contact() != MajorityContact::Connected {
-        return Err(AgreementError::CutOff);
-    }
-    let guard = safety_check::check(hsm, member, leaver, requirement)?;
-    let departure = || member.node.state().read().departure(leaver);
-    let has_releases = member.node.state().read().level() >= AGREES_ON_DEPARTURES;
-    if !has_releases || departure() == Some(Departure::Released) {
-        return Ok(guard);
-    }
-    propose(&*member.node, Command::BeginLeave { node: leaver })?;
-    let started = Instant::now();
-    let timeout = || 2 * DEPARTURE_TIMEOUT + member.node.slowest_write() * WRITES_PER_RELEASE_MAX;
-    loop {
-        match departure() {
-            Some(Departure::Released) => return Ok(guard),
-            Some(Departure::Leaving { .. }) if started.elapsed() < timeout() => {
-                std::thread::sleep(POLL)
-            }
-            _ => return Err(AgreementError::Cancelled),
-        }
-    }
+    removal::remove(&MemberProcess { hsm, member }, asked)
 }
 
 /// Completes the audit log for its last archiving. From level 3 on, this HSM gets its release first, and sends its clients
@@ -159,8 +125,12 @@ fn agree<'a>(
 pub(crate) fn prepare(hsm: &Hsm, member: &Member) -> Result<(), String> {
     let has_releases = member.node.state().read().level() >= AGREES_ON_DEPARTURES;
     if has_releases {
-        agree(hsm, member, member.membership.node(), Requirement::Removal)
-            .map_err(|error| format!("cannot remove {}: {error}", hsm.secrets.hsm_id))?;
+        removal::agree(
+            &MemberProcess { hsm, member },
+            member.membership.node(),
+            Requirement::Removal,
+        )
+        .map_err(|error| format!("cannot remove {}: {error}", hsm.secrets.hsm_id))?;
         stop_serving(hsm, member);
     }
     if let Some(service) = &member.service {
@@ -186,34 +156,13 @@ pub(crate) fn check_zeroisation(hsm: &Hsm) -> Result<(), String> {
     let Some(member) = hsm.member().filter(|member| !member.membership.witness) else {
         return Ok(());
     };
-    safety_check::check(hsm, &member, member.membership.node(), Requirement::Zeroisation)
-        .map(RemovalGuard::keep)
-        .map_err(|error| error.to_string())
-}
-
-/// Removes a member from the vault. Succeeds if it is already gone.
-fn expel(member: &Member, node: NodeId, receipt: bool) -> Result<(), Error> {
-    if member.node.state().read().member(node).is_none() {
-        return Ok(());
-    }
-    propose(&*member.node, Command::RemoveMember { node, receipt }).map(drop)
-}
-
-fn ask_to_leave(
-    hsm: &Hsm,
-    member: &Member,
-    leaver: &MemberRecord,
-    cluster_id: &str,
-) -> Result<Vec<u8>, String> {
-    let message = LeaveMessage { cluster_id: cluster_id.to_owned(), hsm_id: leaver.hsm_id.clone() };
-    let operation = PeerOperation::Leave(Leave { request: message.encode_to_vec() });
-    match call_member(hsm, member, leaver, operation, LEAVE_TIMEOUT)? {
-        PeerResult::Leave(reply) => {
-            let answer = LeaveAnswer::parse(&reply.reply).map_err(|e| e.to_string())?;
-            if answer.refusal.is_empty() { Ok(answer.receipt) } else { Err(answer.refusal) }
-        }
-        _ => Err(UNEXPECTED_REPLY.to_owned()),
-    }
+    removal::check(
+        &MemberProcess { hsm, member: &member },
+        member.membership.node(),
+        Requirement::Zeroisation,
+    )
+    .map(RemovalGuard::keep)
+    .map_err(|error| error.to_string())
 }
 
 /// Leaves on the provisioner's order, and tells the cluster.
@@ -226,7 +175,7 @@ pub(crate) fn leave_by_itself(hsm: &Arc<Hsm>, member: &Member) -> Result<Removal
     let receipt = leave(hsm, member, &LeaveMessage { cluster_id, hsm_id })?;
     if !member.membership.witness {
         // If the cluster does not commit it, the operator still has the receipt.
-        if let Err(e) = expel(member, member.membership.node(), true) {
+        if let Err(e) = removal::expel(&member.node, member.membership.node(), true) {
             tracing::error!("this HSM has left, but cannot commit its removal to the cluster: {e}");
         }
     }
@@ -251,7 +200,8 @@ pub(crate) fn leave(
     if message.hsm_id != hsm.secrets.hsm_id || message.cluster_id != member.membership.cluster_id {
         return Err("the request to leave names another HSM or cluster".to_owned());
     }
-    let guard = agree(hsm, member, member.membership.node(), Requirement::Removal)
+    let process = MemberProcess { hsm, member };
+    let guard = removal::agree(&process, member.membership.node(), Requirement::Removal)
         .map_err(|error| error.to_string())?;
     stop_serving(hsm, member);
     let key = P256Key::from_pkcs8("device signing key", hsm.secrets.device_key.as_bytes());

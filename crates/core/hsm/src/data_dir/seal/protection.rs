@@ -4,6 +4,7 @@ use std::path::Path;
 
 use strongroom_seal::{SealKind, write_atomically};
 use strongroom_wire::health::{Problem, ProblemKind};
+use strongroom_wire::{advice, command};
 
 use crate::Error;
 
@@ -66,10 +67,10 @@ impl DiskProtection {
         (self.was_file && !self.is_file()).then(|| {
             Problem::new(
                 ProblemKind::FormerFileSeal,
-                format!(
+                advice![format!(
                     "{server} once had a file as its seal, so an older copy of its disk is still a member. Once all \
-                     servers have their new seal, run `strongroom replace {server} --force`"
-                ),
+                     servers have their new seal, run "
+                ), command!("replace {} --force", server)],
             )
         })
     }

@@ -6,7 +6,7 @@ use strongroom_wire::message::{
     ActivateCluster, ChangePassword, ClusterPhase, CreateUser, InstallClusterCertificate, Role,
 };
 
-use super::client_config;
+use crate::client_config;
 use crate::directory::{ClusterDir, DevCredentials, Login, log_in_admin};
 use crate::{Error, Progress, Result, usage};
 
@@ -113,7 +113,8 @@ pub fn user_exists(cluster_dir: &ClusterDir, name: &str) -> Result<bool> {
     has_user(&Client::open(client_config::read(cluster_dir)?, PROGRAM)?, name)
 }
 
-fn as_admin(cluster_dir: &ClusterDir) -> Result<Client> {
+/// A client that is logged in as the region's first admin.
+pub fn as_admin(cluster_dir: &ClusterDir) -> Result<Client> {
     let credentials = cluster_dir.credentials()?.ok_or_else(|| cluster_dir.no_region())?;
     let client = Client::open(client_config::read(cluster_dir)?, PROGRAM)?;
     log_in_admin(cluster_dir, &client, &credentials.admin)?;

@@ -13,12 +13,10 @@ use strongroom_client::config::{
 use strongroom_description::{ClusterDescription, HsmDescription};
 use strongroom_seal::write_atomically;
 use strongroom_wire::PORT_CLIENTS;
-use strongroom_wire::admin::StatusReply;
-use strongroom_wire::message::{ClusterPhase, Personality};
+use strongroom_wire::message::Personality;
 
-use super::{members, users};
 use crate::directory::ClusterDir;
-use crate::{Error, Progress, Result, certificates, driver};
+use crate::{Error, Progress, Result, certificates, driver, users};
 
 /// The time for a rotation after a removal.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,7 +52,7 @@ fn lineage_id(cluster_dir: &ClusterDir, own: &ClusterDescription) -> u64 {
 /// Creates, completes or repairs the file. The HSMs must be running and initialised.
 ///
 /// A pin under this cluster's id stays: clients must refuse any other key until the owner runs
-/// `configure-… -a`, or signs it in [`renew`].
+/// `configure-… -a`, or signs it in `renew`.
 ///
 /// # Errors
 /// An HSM does not answer or is not trusted, or the file can't be written.
@@ -132,18 +130,13 @@ fn open_own(
 ///
 /// # Errors
 /// If the cluster refuses, or a file does not read.
-pub fn renew(
+pub(crate) fn renew(
     cluster_dir: &ClusterDir,
     description: &ClusterDescription,
     progress: &Progress,
 ) -> Result {
     let hsms = description.serving();
-    let is_newer =
-        |status: StatusReply| status.generation > 1 && status.phase() == ClusterPhase::Active;
-    if !driver::statuses(cluster_dir, &hsms).into_iter().flatten().any(is_newer) {
-        return Ok(());
-    }
-    let (mut leader, status) = members::connect_to_leader(cluster_dir, &hsms)?;
+    let (mut leader, status) = driver::connect_to_leader(cluster_dir, &hsms)?;
     // The key comes with new secrets, which are being agreed on.
     let deadline = Instant::now() + ROTATION_TIMEOUT;
     let request = loop {

@@ -5,21 +5,16 @@
 //! therefore sees the other and waits. That needs no majority and no new entry in the log, so it also protects
 //! `zeroise` and clusters below level 3. An HSM of 0.3.0 reports no flag.
 
-use std::sync::Mutex;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use strongroom_cluster::{MemberRole, MemberStatus, Transport as _};
 use strongroom_vault::{
     Departure, NodeId, RemainingMember, RemovalObstacle, Replicator as _, check_remaining,
 };
-use strongroom_wire::peer::{
-    LogPositionReply, LogPositionRequest, PeerOperation, PeerRequest, PeerResult,
-};
+use strongroom_wire::peer::LogPositionReply;
 
-use crate::cluster::recovery;
-use crate::hsm::{Hsm, Member};
-use crate::lock;
+use super::RemovalHost;
+use crate::{MemberRole, Node};
 
 /// The time for a member to answer. A distant one needs a few round trips for a new connection.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,20 +25,25 @@ const PAUSE_UNIT: Duration = Duration::from_millis(20);
 
 /// The member whose removal or zeroisation this HSM has begun, and the number of requests that work on it.
 #[derive(Default)]
-pub(crate) struct RemovalFlag(Mutex<(NodeId, usize)>);
+pub struct RemovalFlag(Mutex<(NodeId, usize)>);
 
 /// Keeps the flag set.
-pub(super) struct RemovalGuard<'a>(&'a RemovalFlag);
+pub struct RemovalGuard<'a>(&'a RemovalFlag);
 
 impl RemovalFlag {
-    pub(crate) fn get(&self) -> Option<NodeId> {
-        let (node, requests) = *lock(&self.0);
+    fn lock(&self) -> MutexGuard<'_, (NodeId, usize)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// That member, if there is one.
+    pub fn get(&self) -> Option<NodeId> {
+        let (node, requests) = *self.lock();
         (requests > 0).then_some(node)
     }
 
     /// Fails with the other member that it is set for.
     fn set(&self, node: NodeId) -> Result<RemovalGuard<'_>, NodeId> {
-        let mut flag = lock(&self.0);
+        let mut flag = self.lock();
         if flag.1 > 0 && flag.0 != node {
             return Err(flag.0);
         }
@@ -54,20 +54,20 @@ impl RemovalFlag {
 
 impl RemovalGuard<'_> {
     /// Leaves the flag set until the process ends.
-    pub(super) fn keep(self) {
+    pub fn keep(self) {
         std::mem::forget(self);
     }
 }
 
 impl Drop for RemovalGuard<'_> {
     fn drop(&mut self) {
-        lock(&self.0.0).1 -= 1;
+        self.0.lock().1 -= 1;
     }
 }
 
 /// What must remain.
 #[derive(Clone, Copy)]
-pub(super) enum Requirement {
+pub enum Requirement {
     /// The keys and a majority. The leaver must respond too, since it has to give a receipt.
     CleanRemoval,
     /// The keys and a majority.
@@ -78,54 +78,57 @@ pub(super) enum Requirement {
 
 /// Why a check has failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CheckError {
+pub enum CheckError {
+    /// Another removal is under way.
     #[error("{0} is being removed or zeroised now; repeat this when that has finished")]
     Busy(String),
+    /// The leaver could give no receipt.
     #[error("it is down or cut off")]
     LeaverSilent,
+    /// The others can't do without it.
     #[error(transparent)]
     Obstacle(#[from] RemovalObstacle),
 }
 
 /// Sets the flag for `leaver`, and checks that the requirement is met without it.
-pub(super) fn check<'a>(
-    hsm: &Hsm,
-    member: &'a Member,
+pub fn check(
+    host: &dyn RemovalHost,
     leaver: NodeId,
     requirement: Requirement,
-) -> Result<RemovalGuard<'a>, CheckError> {
-    let deadline = Instant::now() + CHECK_TIMEOUT + 5 * member.node.slowest_write();
+) -> Result<RemovalGuard<'_>, CheckError> {
+    let own = host.node();
+    let deadline = host.elapsed() + CHECK_TIMEOUT + 5 * own.slowest_write();
     // Under load the log never stands still, so the goal is fixed.
-    let goal = member.node.state().read().applied().0;
-    let pause = PAUSE_UNIT * u32::try_from(1 + member.membership.node().0 % 16).unwrap_or(1);
+    let goal = own.state().read().applied().0;
+    let pause = PAUSE_UNIT * u32::try_from(1 + own.status().node.0 % 16).unwrap_or(1);
     loop {
-        let guard =
-            member.removing.set(leaver).map_err(|other| CheckError::Busy(name(member, other)));
+        let guard = host.flag().set(leaver).map_err(|other| CheckError::Busy(name(own, other)));
         let checked = guard.and_then(|guard| {
-            check_once(hsm, member, leaver, requirement, goal)?;
+            check_once(host, leaver, requirement, goal)?;
             Ok(guard)
         });
         match checked {
             Err(CheckError::Obstacle(RemovalObstacle::LastHsm)) | Ok(_) => return checked,
-            Err(_) if Instant::now() > deadline => return checked,
-            Err(_) => thread::sleep(pause),
+            Err(_) if host.elapsed() > deadline => return checked,
+            Err(_) => host.sleep(pause),
         }
     }
 }
 
 fn check_once(
-    hsm: &Hsm,
-    member: &Member,
+    host: &dyn RemovalHost,
     leaver: NodeId,
     requirement: Requirement,
     goal: u64,
 ) -> Result<(), CheckError> {
-    let replies = survey_all(hsm, member);
+    let (own, members) = (host.node(), host.node().status().members);
+    let answers = host.survey(&members, SURVEY_TIMEOUT + 2 * own.slowest_write());
+    let replies: Vec<_> = members.into_iter().zip(answers).collect();
     let mut flags = replies.iter().filter_map(|(_, reply)| Some(NodeId(reply.as_ref()?.removing)));
     // The flag of a member that has left stays set while its process ends.
     let is_listed = |node| replies.iter().any(|(other, _)| other.node == node);
     if let Some(other) = flags.find(|node| *node != leaver && is_listed(*node)) {
-        return Err(CheckError::Busy(name(member, other)));
+        return Err(CheckError::Busy(name(own, other)));
     }
     let responds = replies.iter().any(|(other, reply)| {
         other.node == leaver && reply.as_ref().is_some_and(|reply| reply.cut_off_ms == 0)
@@ -135,9 +138,9 @@ fn check_once(
     }
     let needs_majority = !matches!(requirement, Requirement::Zeroisation);
     let stays = |node| {
-        let state = member.node.state().read();
+        let state = own.state().read();
         // A witness has no state. Raft lists a removed member for a moment longer.
-        let is_removed = !member.membership.witness && state.member(node).is_none();
+        let is_removed = !host.is_witness() && state.member(node).is_none();
         node != leaver && !is_removed && state.departure(node) != Some(Departure::Released)
     };
     let remaining = replies.iter().filter(|(other, _)| stays(other.node)).map(|(other, reply)| {
@@ -146,7 +149,7 @@ fn check_once(
                 && (reply.cut_off_ms == 0 || !needs_majority)
         };
         RemainingMember {
-            name: name(member, other.node),
+            name: name(own, other.node),
             voter: other.role != MemberRole::Learner,
             witness: other.peer.witness,
             available: reply.as_ref().is_some_and(is_current),
@@ -162,46 +165,11 @@ fn check_once(
     }
 }
 
-/// Each member with its answer, this HSM among them.
-fn survey_all(hsm: &Hsm, member: &Member) -> Vec<(MemberStatus, Option<LogPositionReply>)> {
-    let status = member.node.status();
-    let timeout = SURVEY_TIMEOUT + 2 * member.node.slowest_write();
-    let ask = |other: &MemberStatus| {
-        if other.node == status.node {
-            return Some(recovery::survey(member));
-        }
-        let request = PeerRequest {
-            fence: status.fence,
-            from: status.node.0,
-            to: other.node.0,
-            delays: None,
-            operation: Some(PeerOperation::Survey(LogPositionRequest {})),
-            disk_room: None,
-        };
-        let call = hsm.transport.as_ref()?.call(other.node, &other.peer, request, timeout);
-        match hsm.runtime.block_on(call).ok()?.result? {
-            PeerResult::Survey(reply) => Some(reply),
-            _ => None,
-        }
-    };
-    thread::scope(|scope| {
-        let threads: Vec<_> = status
-            .members
-            .iter()
-            .map(|other| scope.spawn(|| (other.clone(), ask(other))))
-            .collect();
-        let join = |thread: thread::ScopedJoinHandle<'_, _>| {
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        };
-        threads.into_iter().map(join).collect()
-    })
-}
-
 /// The name by which the operator knows a member: its server's, or else its id.
-fn name(member: &Member, node: NodeId) -> String {
-    let server = member.node.state().read().member(node).map(|record| record.name.clone());
+fn name(own: &Node, node: NodeId) -> String {
+    let server = own.state().read().member(node).map(|record| record.name.clone());
     let hsm_id = || {
-        let members = member.node.status().members;
+        let members = own.status().members;
         members.into_iter().find(|other| other.node == node).map(|other| other.peer.hsm_id)
     };
     server.filter(|name| !name.is_empty()).or_else(hsm_id).unwrap_or_else(|| "an HSM".to_owned())
