@@ -75,6 +75,19 @@ fn status_names_force_if_a_leaving_hsm_is_zeroised() {
 }
 
 #[test]
+fn up_keeps_the_number_of_hsms_after_an_interrupted_replace() {
+    let region = Region::cluster("interrupted-replace", 3);
+    let (kept, path) = ([region.id_of(1), region.id_of(2)], region.dir().join("region.json"));
+    let mut description: serde_json::Value =
+        serde_json::from_slice(&fs::read(&path).expect("made by up")).expect("JSON");
+    description["hsms"][0]["leaving"] =
+        serde_json::json!({ "force": false, "successor": "hsm-aaaaaaaaaaa" });
+    fs::write(&path, description.to_string()).expect("written");
+    region.strongroom("up").ok();
+    assert_eq!([0, 1, 2].map(|it| region.id_of(it)), ["hsm-aaaaaaaaaaa", &kept[0], &kept[1]]);
+}
+
+#[test]
 fn zeroise_fails_if_the_secrets_stay_on_disk() {
     let region = Region::up("zeroise-error");
     // Not even root can overwrite a directory.

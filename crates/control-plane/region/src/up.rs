@@ -240,11 +240,10 @@ fn describe(region: &Region, settings: &UpSettings, progress: &Progress) -> Resu
         }
         description.seal = seal.clone();
     }
-    let count = settings.layout.count.unwrap_or(if before.hsms.is_empty() {
-        HSMS
-    } else {
-        before.serving().len()
-    });
+    // The successor of an interrupted `replace` counts too.
+    let present = before.hsms.iter().filter(|it| !it.witness && it.keeps_place()).count();
+    let count =
+        settings.layout.count.unwrap_or(if before.hsms.is_empty() { HSMS } else { present });
     layout::resize(&mut description, count, settings.layout)?;
     // One machine for trying out, whose operator could read the keys anyway.
     let backup_key_dir =
@@ -304,9 +303,14 @@ fn new_cluster_id() -> Result<String> {
 fn next_steps(region: &Region, seal: &SealSetting, progress: &Progress) {
     let program = std::env::args().next().unwrap_or_else(|| "strongroom".to_owned());
     let context = region.cure_context();
-    let [env, console, status, down] =
-        [command!("env"), command!("console"), command!("status"), command!("down")]
-            .map(|it| it.command_line_of(&program, &context));
+    let [key, env, console, status, down] = [
+        command!("key list"),
+        command!("env"),
+        command!("console"),
+        command!("status"),
+        command!("down"),
+    ]
+    .map(|it| it.command_line_of(&program, &context));
     let (dir, ms) = (region.dir().display(), progress.total_ms());
     let reads = match seal {
         SealSetting::File => format!("its seal is a file: anyone who can read {dir} has the keys"),
@@ -318,6 +322,7 @@ fn next_steps(region: &Region, seal: &SealSetting, progress: &Progress) {
         "Ready after {ms} ms.\n\
          This is software, not FIPS-validated, and {reads}.\n\n\
          Next:\n  \
+         {key}\n  \
          eval \"$({env})\"\n  \
          pkcs11-tool --module $STRONGROOM_PKCS11 --login --pin $CLOUDHSM_PIN --list-objects\n  \
          {console}\n  \

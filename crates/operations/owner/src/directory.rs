@@ -283,7 +283,7 @@ pub(crate) fn earlier_attempt(
         .find(|location| !state.description().hsms.iter().any(|hsm| hsm.is_on(location)))
     {
         Some(other) if !is_unfinished => Err(Error::Plan(
-            RefusalReason::UnknownServer.with(mismatches::not_a_member(&state.directory, other)),
+            RefusalReason::UnknownServer.with(mismatches::not_a_member(&state, other)),
         )),
         _ => Ok(Some(state.directory.description)),
     }

@@ -1,6 +1,6 @@
 //! `add`, `replace` and `leave`. They only say which members there should be; `members` does the rest.
 
-use strongroom_description::{HsmDescription, PendingRemoval, ServerLocation};
+use strongroom_description::{ClusterDescription, HsmDescription, PendingRemoval, ServerLocation};
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::cure;
 use strongroom_wire::health::ProblemKind;
@@ -164,11 +164,12 @@ impl Planner<'_> {
     fn finish_replacement(&self, name: &str, new: Option<&ServerLocation>, force: bool) -> Need {
         let departed = self.initial().description().find_departed(name);
         let recorded = self.record_of_leaving(name).and_then(|it| it.leaving.as_ref());
-        let port_offset = self.description().hsms.first().map_or(0, |hsm| hsm.port_offset);
-        let former = departed.and_then(|hsm| hsm.location().cloned()).or_else(|| {
-            Some(ServerLocation { name: recorded?.name.clone(), port_offset, via: None })
-        });
+        let former = departed
+            .and_then(|hsm| hsm.location().cloned())
+            .or_else(|| Some(self.location_of(&recorded?.name)));
         let Some(former) = former else {
+            // Only the cluster knows, and the directory may be out of date.
+            self.leader()?;
             refuse!(
                 UnknownServer,
                 "the cluster has no server {name}. {} lists them, and {} adds one",
@@ -192,24 +193,86 @@ impl Planner<'_> {
             mismatches::check_left_by_force(&name, leaving, self.cure_context())?;
         }
         let Some(hsm) = departed else {
-            return self.report("departed", format_args!("{name} has left the cluster already"));
+            self.report("departed", format_args!("{name} has left the cluster already"))?;
+            return self.erase_recorded_leaver(name);
         };
         self.observe(&Vec::from_iter(hsm.location().cloned()))?;
         let name = hsm.name();
         self.report("departed", format_args!("{name} has left the cluster already"))?;
-        if self.initial().server_of(hsm).is_some() {
-            let cure = "If nobody needs them, stop the server and empty its --dir";
-            self.report(
-                "not erased",
-                format_args!("! {name} is not erased, and may have old keys. {cure}"),
-            )?;
+        self.initial().server_of(hsm).map_or(Ok(()), |_| self.report_not_erased(&name))
+    }
+
+    fn report_not_erased(&self, name: &str) -> Need {
+        let cure = "If nobody needs them, stop the server and empty its --dir";
+        self.report(
+            "not erased",
+            format_args!("! {name} is not erased, and may have old keys. {cure}"),
+        )
+    }
+
+    /// Another directory's command was interrupted between the removal and the erasure.
+    fn erase_recorded_leaver(&self, name: &str) -> Need {
+        let Some(record) = self.record_of_leaving(name) else { return Ok(()) };
+        // `add` erases a server that joins again.
+        let left = record.leaving.as_ref().filter(|it| !records::adds(record, &it.name));
+        let Some(left) = left else { return Ok(()) };
+        let target = Target::at(&left.hsm_id, &self.location_of(&left.name));
+        self.observe(std::slice::from_ref(&target.location))?;
+        let server = self.initial().server(&target.location).and_then(ServerState::claimed);
+        let is_left_behind = server.is_some_and(|it| it.hsm_id == left.hsm_id)
+            && self.leader()?.status.members.iter().all(|it| it.hsm_id != left.hsm_id);
+        if is_left_behind && self.attempt(Step::EraseUnknown { target, force: true })?.is_err() {
+            self.report_not_erased(&left.name)?;
         }
         Ok(())
+    }
+
+    fn location_of(&self, name: &str) -> ServerLocation {
+        let port_offset = self.description().hsms.first().map_or(0, |hsm| hsm.port_offset);
+        ServerLocation { name: name.to_owned(), port_offset, via: None }
     }
 
     pub(crate) fn refuse_unknown<T>(&self, name: &str) -> Need<T> {
         let status = cure!(self, "status");
         refuse!(UnknownServer, "the region has no HSM {name}; {status} lists its HSMs")
+    }
+
+    /// An interrupted `replace` has marked a server that was down. If that one is back, it must not go without its successor.
+    fn keep_replaced_servers(
+        &self,
+        leaver: &HsmDescription,
+        marked: &mut ClusterDescription,
+    ) -> Need {
+        let initial = self.initial();
+        for new in initial.description().hsms.iter().filter(|it| !has_joined(it)) {
+            let old = new
+                .server
+                .as_ref()
+                .and_then(|it| initial.description().hsm(it.replaces.as_ref()?).ok());
+            let is_back = |old: &&HsmDescription| {
+                old.leaving.is_some() && !self.is_distrusted(old) && self.was_healthy(old)
+            };
+            let Some(old) = old.filter(is_back).filter(|it| it.hsm_id != leaver.hsm_id) else {
+                continue;
+            };
+            if new.hsm_id != leaver.hsm_id {
+                let (finish, give_up) = (
+                    cure!(self, "replace {} {}", old.name(), new.name()),
+                    cure!(self, "leave {} --force", new.name()),
+                );
+                refuse!(
+                    RemovalRefused,
+                    "{} would leave too. First finish {finish}, or give it up with {give_up}",
+                    old.name()
+                );
+            }
+            marked
+                .hsms
+                .iter_mut()
+                .filter(|it| it.hsm_id == old.hsm_id)
+                .for_each(|it| it.leaving = None);
+        }
+        Ok(())
     }
 
     /// Other HSMs that are down or yet to join stay so, and are only reported.
@@ -226,6 +289,7 @@ impl Planner<'_> {
         if let Some(hsm) = initial.find_hsm(name) {
             let (force, mut marked) =
                 (force || self.is_distrusted(hsm), self.description().clone());
+            self.keep_replaced_servers(hsm, &mut marked)?;
             marked.mark_for_removal(&hsm.hsm_id, self.removal_of(hsm, force));
             self.save_with_record(marked, &records::of_leave(hsm, force))?;
         } else if initial.find_departed(name).is_some() || self.record_of_leaving(name).is_some() {

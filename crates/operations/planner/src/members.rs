@@ -14,8 +14,8 @@ use crate::membership::{RefreshOutcome, refresh};
 use crate::planner::{EFFECT_TIMEOUT, ELECTION_TIMEOUT, LEADER_TIMEOUT, Need, Planner};
 use crate::refusal::refuse;
 use crate::{
-    ClusterRequest, Condition, Decision, FailureKind, MemberStep, MemberTarget, Observation, Step,
-    Target, impairment, is_member, mismatches,
+    ClusterRequest, Condition, Decision, FailureKind, MemberStep, MemberTarget, Observation,
+    ServerState, Step, Target, impairment, is_member, mismatches,
 };
 
 /// The time for an HSM to catch up: with a million keys it has half a gigabyte to write.
@@ -336,6 +336,14 @@ impl Planner<'_> {
                     || leader.members.iter().any(|it| it.hsm_id == hsm.hsm_id)
             });
         }
+        // Another directory has removed these. If they are most of ours, no majority can confirm that.
+        description.retain_hsms(|hsm| {
+            let server = hsm.location().and_then(|it| self.state.server(it));
+            !(has_joined(hsm)
+                && hsm.leaving.is_none()
+                && matches!(server, Some(ServerState::Empty { .. })))
+                || leader.members.iter().any(|it| it.hsm_id == hsm.hsm_id)
+        });
         self.save(description)?;
         self.sign_key()?;
         self.once(Step::WriteClientConfig {

@@ -7,7 +7,7 @@ use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::cure::{Advice, CureContext};
 use strongroom_wire::{advice, command, cure};
 
-use crate::{DirectoryState, Refusal, RefusalReason};
+use crate::{Observation, Refusal, RefusalReason};
 
 /// Describes a server that the directory has and the cluster does not list, with the cure.
 pub fn unlisted_server(hsm: &HsmDescription) -> Advice {
@@ -61,13 +61,18 @@ pub fn replaced_servers_cure() -> Advice {
 }
 
 /// Describes a server that `init` or `restore` names and the cluster does not have, with the cures.
-pub fn not_a_member(directory: &DirectoryState, server: &ServerLocation) -> String {
-    format!(
-        "{} is the directory of {}, which has no server {server}. {} adds it; a new cluster needs a new --dir",
-        directory.cures.dir,
-        directory.description.cluster_id,
-        cure!(directory.cures, "add {}", server)
-    )
+pub fn not_a_member(state: &Observation, server: &ServerLocation) -> String {
+    let (dir, id) = (&state.cure_context().dir, &state.description().cluster_id);
+    let cure = match state.members().next() {
+        Some(_) => {
+            format!("{} adds it; a new cluster needs a new --dir", cure!(state, "add {}", server))
+        }
+        None => {
+            "None of its HSMs responds. To restore it or to make a new cluster, give a new --dir"
+                .to_owned()
+        }
+    };
+    format!("{dir} is the directory of {id}, which has no server {server}. {cure}")
 }
 
 /// The option of a `wanted` gateway that the directory lacks, or has with other names.

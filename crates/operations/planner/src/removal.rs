@@ -159,7 +159,13 @@ impl<'a> Planner<'a> {
             return Ok(());
         }
         let Some(status) = status else {
-            return match self.is_region() && !self.history.has_tried(|step| removes(step, hsm)) {
+            // An earlier command has exported the log before it released the HSM.
+            let is_released =
+                self.leader()?.status.member(&hsm.hsm_id).is_none_or(|it| it.is_released);
+            return match self.is_region()
+                && !is_released
+                && !self.history.has_tried(|step| removes(step, hsm))
+            {
                 true => self.report(
                     &topic,
                     format_args!("! the key uses in the audit log of {name} are lost with it"),

@@ -54,11 +54,7 @@ impl Planner<'_> {
             self.initial().leader().is_some_and(|it| is_set_up_unfinished(&it.status));
         if self.initial().directory.is_stored && !is_unfinished {
             if let Some(other) = setup.servers.iter().find(|it| !self.is_described(it)) {
-                refuse!(
-                    UnknownServer,
-                    "{}",
-                    mismatches::not_a_member(&self.state.directory, other)
-                );
+                refuse!(UnknownServer, "{}", mismatches::not_a_member(self.state, other));
             }
             if setup.is_rebuilt {
                 return self.apply_options(setup);

@@ -104,9 +104,6 @@ pub enum Error {
     /// The error of a crate that this one does not know.
     #[error(transparent)]
     Other(Box<dyn std::error::Error + Send + Sync>),
-    /// The PKCS#11 module.
-    #[error("PKCS#11: {what}: {problem}")]
-    Pkcs11 { what: String, problem: String },
     /// A certificate of the owner or the provisioner could not be made.
     #[error("{what}: {problem}")]
     Certificate { what: &'static str, problem: String },

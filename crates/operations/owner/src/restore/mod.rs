@@ -93,8 +93,7 @@ pub fn run(
         prompts: environment.prompts,
         progress: environment.progress,
     };
-    let mut context =
-        RestoreContext { command, local, prepared: None, was_running: false, had_kit: false };
+    let mut context = RestoreContext { command, local, prepared: None, had_kit: false };
     let has_new_kit = earlier.is_none() && !cluster.kit_file.exists();
     let session = match &earlier {
         Some(found) => context.resume(found, environment)?,
@@ -124,8 +123,6 @@ pub(crate) struct RestoreContext<'a> {
     /// The file that the owner has named, until it is prepared.
     local: Option<SourceBackup>,
     prepared: Option<PreparedBackup>,
-    /// Whether an earlier command has got as far as forming the cluster.
-    was_running: bool,
     /// Whether the backup is of servers.
     pub had_kit: bool,
 }
@@ -165,13 +162,12 @@ impl RestoreContext<'_> {
 
     /// Checks that this is the command that has stopped in this directory.
     fn resume(
-        &mut self,
+        &self,
         found: &ClusterDescription,
         environment: CommandEnvironment<'_>,
     ) -> Result<OwnerSession> {
         let RestoreCommand { owner_dir, cluster, settings, .. } = self.command;
-        self.was_running = is_running(found);
-        if self.was_running {
+        if is_running(found) {
             let header = self.local.as_ref().map(|it| &it.header);
             let record = RestoreRecord::of_repeated(owner_dir, found, settings, header);
             if record.is_err()
@@ -272,7 +268,8 @@ impl RestoreContext<'_> {
             "the cluster that was backed up runs on {}, and the restored one lacks the keys that clients make there",
             responding.join(", ")
         );
-        match (responding.is_empty(), settings.force || self.was_running) {
+        // Once there is a client.json, clients may use the restored cluster.
+        match (responding.is_empty(), settings.force || owner_dir.client_config().exists()) {
             (true, _) => {}
             (false, true) => progress.step(format_args!("! {message}")),
             (false, false) => bail!(

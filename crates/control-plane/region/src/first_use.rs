@@ -4,8 +4,6 @@
 //! environment, and because a module that crashed would not take `up` with it. The signature is
 //! checked by `openssl`, which knows nothing of us.
 
-mod public_key;
-
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -15,6 +13,7 @@ use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use cryptoki::session::{Session, UserType};
 use cryptoki::types::AuthPin;
+use strongroom_files::pem;
 use strongroom_provisioner::directory::{
     FIRST_SIGNATURE_FILE, Region, StoredSecret, create_private_dir,
 };
@@ -29,6 +28,8 @@ use crate::libraries::EmbeddedLibraries;
 const AES: &str = "example-aes-256";
 const RSA: &str = "example-rsa-2048";
 const EC: &str = "example-p-256";
+/// prime256v1 as CKA_EC_PARAMS has it: the DER of its object identifier.
+const P256_OID: [u8; 10] = [0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
 const MESSAGE: &[u8] = b"Signed by a key that only its HSM knows.\n";
 
 /// Runs [`run`] in a process of its own, with the environment that programs are given.
@@ -70,10 +71,7 @@ pub fn run(region: &Region, embedded: EmbeddedLibraries, progress: &Progress) ->
         .initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
         .map_err(failed("C_Initialize"))?;
     let slots = pkcs11.get_slots_with_token().map_err(failed("C_GetSlotList"))?;
-    let slot = *slots.first().ok_or_else(|| Error::Pkcs11 {
-        what: "C_GetSlotList".to_owned(),
-        problem: "no slot has a token".to_owned(),
-    })?;
+    let slot = *slots.first().ok_or("no slot has a token").map_err(failed("C_GetSlotList"))?;
     let session = pkcs11.open_rw_session(slot).map_err(failed("C_OpenSession"))?;
     let pin = AuthPin::from(credentials.pin.clone());
     let stored =
@@ -160,7 +158,7 @@ fn make_ec(
         Attribute::Token(keep),
         label(EC),
         Attribute::Id(vec![3]),
-        Attribute::EcParams(public_key::P256_OID.to_vec()),
+        Attribute::EcParams(P256_OID.to_vec()),
         Attribute::Verify(true),
     ];
     let private =
@@ -185,20 +183,14 @@ fn sign(
     create_private_dir(&folder)?;
     let signature =
         session.sign(&Mechanism::EcdsaSha256, private, MESSAGE).map_err(failed("C_Sign"))?;
-    let point = public_point(session, public)?;
-    let bad = |problem: der::Error| Error::Pkcs11 {
-        what: "the signature".to_owned(),
-        problem: problem.to_string(),
+    let signature = strongroom_pki::ecdsa_to_der(&signature).map_err(failed("the signature"))?;
+    let info = session.get_attributes(public, &[AttributeType::PublicKeyInfo]);
+    let [Attribute::PublicKeyInfo(info)] = &info.map_err(failed("C_GetAttributeValue"))?[..] else {
+        return Err(failed("C_GetAttributeValue")("the key has no CKA_PUBLIC_KEY_INFO"));
     };
     write_atomically(&folder.join("message.txt"), MESSAGE)?;
-    write_atomically(
-        &folder.join(FIRST_SIGNATURE_FILE),
-        &strongroom_pki::ecdsa_to_der(&signature).map_err(bad)?,
-    )?;
-    write_atomically(
-        &folder.join("public.pem"),
-        public_key::p256_to_pem(&point).map_err(bad)?.as_bytes(),
-    )?;
+    write_atomically(&folder.join(FIRST_SIGNATURE_FILE), &signature)?;
+    write_atomically(&folder.join("public.pem"), pem::encode("PUBLIC KEY", info).as_bytes())?;
     progress.step("a file signed through PKCS#11");
     verify(&folder, progress)
 }
@@ -232,20 +224,6 @@ fn verify(folder: &Path, progress: &Progress) -> Result {
     }
 }
 
-fn public_point(session: &Session, public: ObjectHandle) -> Result<Vec<u8>> {
-    let attributes = session
-        .get_attributes(public, &[AttributeType::EcPoint])
-        .map_err(failed("C_GetAttributeValue"))?;
-    let point = attributes.into_iter().find_map(|attribute| match attribute {
-        Attribute::EcPoint(point) => Some(point),
-        _ => None,
-    });
-    point.ok_or_else(|| Error::Pkcs11 {
-        what: "C_GetAttributeValue".to_owned(),
-        problem: "the public key has no CKA_EC_POINT".to_owned(),
-    })
-}
-
 fn find(session: &Session, name: &str, class: ObjectClass) -> Result<Option<ObjectHandle>> {
     let found = session
         .find_objects(&[label(name), Attribute::Class(class)])
@@ -257,6 +235,6 @@ fn label(label: &str) -> Attribute {
     Attribute::Label(label.as_bytes().to_vec())
 }
 
-fn failed(what: &str) -> impl FnOnce(cryptoki::error::Error) -> Error {
-    move |error| Error::Pkcs11 { what: what.to_owned(), problem: error.to_string() }
+fn failed<E: std::fmt::Display>(what: &str) -> impl FnOnce(E) -> Error {
+    move |error| Error::Failed(format!("PKCS#11: {what}: {error}"))
 }
