@@ -172,6 +172,7 @@ impl Hsm {
             client_public_key: client_key().public_key().as_ref().to_vec(),
             mfa: None,
             only_in_touch: false,
+            is_remembered: false,
         };
         let Some(Outcome::Login(reply)) = self.must(Operation::Login(login)) else {
             panic!("a login without a ticket");
@@ -267,6 +268,8 @@ fn in_use(mut hsm: Hsm, admin: &str, user: &str) -> Vec<Scene> {
             password,
             key: None,
             signing_key: Vec::new(),
+            kms_access_hash: Vec::new(),
+            login_key: Vec::new(),
         })
     } else {
         Operation::InitPin(message::InitPin { pin: password })

@@ -91,7 +91,7 @@ fn schedule(leader: &HsmProcess, deletions: &[ScheduledDeletion]) -> Option<()> 
         node.propose(Entry { actor, ..Entry::of_system(command) }).ok()?.result.ok()
     };
     let (user, epoch) = node.state().read().user_by_name(USER).map(|user| (user.id, user.epoch))?;
-    let open = Command::OpenLogin { user, epoch, client_key: [9; 32] };
+    let open = Command::OpenLogin { user, epoch, client_key: [9; 32], is_remembered: false };
     let Outcome::LoginOpened(login) = propose(Actor::Anonymous, open)? else { return None };
     let token =
         Command::GenerateToken { service: Service::Registration, key: Handle(0), nonce: [9; 16] };

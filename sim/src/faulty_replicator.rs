@@ -33,7 +33,12 @@ impl FaultyReplicator {
         let open = Entry {
             sequence: 0,
             actor: Actor::Anonymous,
-            command: Command::OpenLogin { user: owner, epoch, client_key: [0; 32] },
+            command: Command::OpenLogin {
+                user: owner,
+                epoch,
+                client_key: [0; 32],
+                is_remembered: false,
+            },
             ..entry.clone()
         };
         match self.node.propose(open)?.result {

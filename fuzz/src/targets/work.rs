@@ -366,6 +366,7 @@ fn with_passwords(personality: Personality) -> Vec<Operation> {
             client_public_key: vec![5; 32],
             mfa: None,
             only_in_touch: true,
+            is_remembered: false,
         })
     };
     match personality {
@@ -378,6 +379,8 @@ fn with_passwords(personality: Personality) -> Vec<Operation> {
                 password: password(),
                 key: None,
                 signing_key: Vec::new(),
+                kms_access_hash: Vec::new(),
+                login_key: Vec::new(),
             }),
             Operation::ChangePassword(ChangePassword {
                 user: "alice".into(),

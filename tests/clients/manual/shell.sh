@@ -5,6 +5,7 @@ mount --rbind /tmp /tmp
 mount --bind "$HOME" "$HOME"
 mount --bind -o ro "$ROOT" "$ROOT"
 mount -o remount,bind,ro /
+mount -t tmpfs tmpfs /dev/shm
 cd "$HOME"
 export AWS_EC2_METADATA_DISABLED=true
 

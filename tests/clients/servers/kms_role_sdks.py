@@ -16,7 +16,7 @@ from pathlib import Path
 import boto3
 from harness import finish, run, shell, strongroom
 from harness.namespaces import enter_namespaces
-from harness.servers import ADMIN_PIN, INIT, KIT, STRONGROOM, Server, cli
+from harness.servers import ADMIN_PIN, INIT, KIT, STRONGROOM, Server, assert_healthy, cli
 
 ROOT = Path(__file__).resolve().parents[3]
 PROGRAMS = ROOT / "tests/clients/kms/sdks"
@@ -74,9 +74,9 @@ def exports(text, meanings):
     return "\n".join(line for line in text.splitlines() if line.startswith("export "))
 
 
-def assert_all_encrypt(source, settings, kms):
+def assert_all_encrypt(source, settings, kms, alias="alias/example"):
     for sdk, command in COMMANDS.items():
-        output = clean_shell(f"{settings}\n{command}")
+        output = clean_shell(f"{settings}\n{command.replace('alias/example', alias)}")
         assert kms.decrypt(CiphertextBlob=bytes.fromhex(output.split()[-1]))["Plaintext"] == sdk.encode()
         print(f"{source}: {sdk} encrypts", flush=True)
 
@@ -119,4 +119,20 @@ assert_all_encrypt("kubernetes.md", exports(table, meanings), kms)
 # Java's new trust store has kept the JDK's CAs.
 counts = [clean_shell(f"keytool -list -storepass changeit {store}").count("trustedCertEntry") for store in ["-cacerts", "-keystore truststore"]]
 assert counts[0] > 0 and counts[1] == counts[0] + 1, counts
+
+# An application of `app add --kms`, with one name for three servers. Each in turn is dead.
+servers = [Server() for _ in range(3)]
+with open("hosts", "a") as hosts:
+    hosts.writelines(f"{it} kms.example\n" for it in servers)
+strongroom("init", *servers, "--dir", "three", *INIT, "--kms", "--kms-name", "kms.example")
+added = strongroom("app", "add", "shop", "--kms", "--dir", "three", env={"CLOUDHSM_PIN": ADMIN_PIN})
+assert "https://kms.example:8552" in added and "single point" not in added, added
+access = json.loads(strongroom("kms", "access-key", "create", "--user", "admin", "--rights", "use", "--dir", "three", *KIT))
+kms = boto3.client("kms", "sr-central-1", endpoint_url="https://kms.example:8552", verify="three/kms-ca.crt",
+                   aws_access_key_id=access["AccessKeyId"], aws_secret_access_key=access["SecretAccessKey"])
+for dead in servers:
+    dead.kill()
+    assert_all_encrypt(f"app add, without {dead}", ". shop/env", kms, "alias/shop")
+    dead.start()
+    assert_healthy("three", servers)
 finish("kms_role_sdks")

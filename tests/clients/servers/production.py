@@ -28,7 +28,7 @@ UNUSED = set(SHOWN)
 DIFFERENCES = []
 SET_SECURITY_GROUP = "CLOUDHSM_ROLE=admin CLOUDHSM_PIN=admin:admin-password cloudhsm-cli cluster security-group set --networks"
 ANSWERS = {"passphrase": "correct horse battery", "password of admin": "admin-password",
-           "password of crypto_user": "first-password", "[y/N]": "y", "assword": "second-password"}
+           "assword of crypto_user": "first-password", "[y/N]": "y", "assword": "second-password"}
 
 
 def as_root(script, *inside):
@@ -213,6 +213,7 @@ def prepare_laptop():
                 mkdir -p /etc/strongroom-server /etc/default
                 mount -t tmpfs -o mode=755 tmpfs /var/backups
                 mount -t tmpfs -o mode=755 tmpfs /mnt
+                mount -t tmpfs tmpfs /dev/shm
                 install -d -o {OWNER} /mnt/owner; install -d -o {APPLICATION} /mnt/application
                 install -o {OWNER} /dev/null /mnt/owner/.profile
                 ip address add fd00::254/64 dev switch nodad""")
@@ -226,8 +227,9 @@ DNS = {"localhost": "127.0.0.1"}
 prepare_laptop()
 follow("> token")
 site = {name: PackageHost(f"{name}.example", f"10.0.0.{number}") for number, name in enumerate(["hsm1", "hsm2", "hsm3"], 1)}
-for words in ["strongroom init", "$PWD/prod/client.json", "generate-symmetric"]:
+for words in ["strongroom init", "strongroom login"]:
     follow(words)
+laptop("echo export STRONGROOM_CONFIG=$PWD/prod/client.json >> .profile")
 wait_until_backed_up()
 for words in ["strongroom status --dir prod", "backup drill", "mkdir offline"]:
     follow(words)

@@ -38,6 +38,13 @@ fn every_key_type_works_on_openssl_4_0() {
     check_every_key_type("4.0");
 }
 
+#[test]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
+fn openssl_3_5_verifies_ml_dsa_files_of_the_everyday_commands() {
+    let openssl = conda("openssl-3.5", &["openssl=3.5"]).join("bin/openssl");
+    strongroom_tests::servers_scenario("everyday").env("NEW_OPENSSL", openssl).passes();
+}
+
 fn check_every_key_type(version: &str) {
     let prefix = conda(&format!("openssl-{version}"), &[&format!("openssl={version}")]);
     let region = Region::up("ossl-versions");

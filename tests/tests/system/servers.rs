@@ -185,6 +185,11 @@ fn every_front_treats_a_key_as_one() {
 }
 
 #[test]
+fn everyday_commands_serve_people_and_applications() {
+    servers_scenario("everyday").passes();
+}
+
+#[test]
 fn one_user_cannot_stop_another() {
     let scratch = Scratch::new("neighbour");
     servers_scenario("neighbours").env("NEIGHBOUR", compile("neighbour", &scratch)).passes();

@@ -228,7 +228,7 @@ impl AttributeSpec {
 
 /// `name=value` of `--attributes`.
 #[derive(Clone)]
-pub(crate) struct AttributeAssignment(Attribute);
+pub(crate) struct AttributeAssignment(pub(crate) Attribute);
 
 impl std::str::FromStr for AttributeAssignment {
     type Err = Error;

@@ -46,6 +46,14 @@ pub(crate) trait Backend {
     ) -> Result<()>;
     /// Logs in with the configured token or key.
     fn login_workload(&mut self, role: Role) -> Result<WorkloadUser>;
+    /// Logs in as `strongroom login` has, if it has for this cluster.
+    fn resume_remembered(&mut self) -> Result<Option<(String, Role)>> {
+        Ok(None)
+    }
+    /// Whether the present login is a remembered one.
+    fn is_remembered(&self) -> bool {
+        false
+    }
     /// Ends the login.
     fn logout(&mut self) -> Result<()>;
 }
@@ -99,6 +107,16 @@ impl Backend for Client {
         Ok(Client::login_workload(self, role)?)
     }
 
+    fn resume_remembered(&mut self) -> Result<Option<(String, Role)>> {
+        let Some(login) = self.implicit_login() else { return Ok(None) };
+        Client::resume_remembered(self, &login)?;
+        Ok(Some((login.user.clone(), login.role())))
+    }
+
+    fn is_remembered(&self) -> bool {
+        self.uses_remembered_login()
+    }
+
     fn logout(&mut self) -> Result<()> {
         Ok(Client::logout(self)?)
     }
@@ -120,9 +138,7 @@ impl From<strongroom_client::Error> for Error {
                 ckr: status,
                 message: format!("The HSM refused the request with PKCS#11 error 0x{status:08x}"),
             },
-            strongroom_client::Error::Pending { message, .. } => Self::Usage(format!(
-                "{message}: run the same command again once it has them, or add --wait"
-            )),
+            strongroom_client::Error::Pending { id, message } => Self::Pending { id, message },
             other => Self::Connection(other.to_string()),
         }
     }

@@ -27,6 +27,9 @@ pub(crate) enum Error {
         /// The HSM's message.
         message: String,
     },
+    /// The operation's quorum request lacks approvals.
+    #[error("{message}: run the same command again once it has them, or add --wait")]
+    Pending { id: u32, message: String },
     /// Configuration, trust or network.
     #[error("{0}")]
     Connection(String),

@@ -43,6 +43,10 @@ mod tests;
 mod times;
 mod tokenizer;
 
+pub use commands::everyday::{
+    KeyAlgorithm, KeyPurpose, NewKeySettings, SessionError, UserSession, WaitingRequest,
+    log_in_and_remember,
+};
 pub use commands::rescue::AdminLogin;
 pub use configure::ControlPlane;
 pub use program::{EnvironmentLogin, environment_login};

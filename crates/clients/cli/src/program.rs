@@ -85,6 +85,11 @@ fn single(
         log_in(&mut clusters, destination, login_method("DESTINATION_CLOUDHSM", destination)?)
     });
     let result = logged_in.and_then(|()| clusters.run(command, first, terminal));
+    if result.is_ok() && matches!(command, Command::Login { .. }) {
+        eprintln!(
+            "warning: this login ends with the command. `strongroom login NAME` lasts, and cloudhsm-cli uses it too"
+        );
+    }
     clusters.close();
     result
 }
@@ -169,7 +174,17 @@ fn load_config(cluster: Option<&str>) -> Result<Config> {
 }
 
 fn connect(cluster: Option<&str>) -> Result<Session> {
-    let client = crate::backend::connect(load_config(cluster)?, crate::CLIENT_NAME)?;
+    let config = load_config(cluster)?;
+    if config.source.is_none() && Environment::current().dir.is_none() {
+        let cure = match strongroom_client::RememberedLogin::all().next() {
+            Some(login) => format!("For the cluster of your login, export STRONGROOM_CONFIG={}", strongroom_files::escape::shell_quote(&login.config)),
+            None => "For a cluster, set STRONGROOM_CONFIG to its client.json, as `eval \"$(strongroom env)\"` does".to_owned(),
+        };
+        eprintln!(
+            "warning: no cluster is configured, so this uses this machine's local token. {cure}"
+        );
+    }
+    let client = crate::backend::connect(config, crate::CLIENT_NAME)?;
     let session = Session::new(Box::new(client));
     session.check_cluster(cluster)?;
     Ok(session)

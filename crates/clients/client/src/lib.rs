@@ -43,7 +43,7 @@ pub mod trust;
 
 pub use client::{
     APPROVAL_LOG_TARGET, CallOptions, Client, ClientOptions, HsmIdentity, KeyActivity,
-    LastUseReader, MessageCopy, Session, StoredPin, WorkloadUser, key_value,
+    LastUseReader, MessageCopy, RememberedLogin, Session, StoredPin, WorkloadUser, key_value,
 };
 #[cfg(unix)]
 pub use client::{Pipeline, PipelineReply};

@@ -198,6 +198,11 @@ pub fn login_workload<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) {
 }
 
 #[jni_mangle("strongroom.jce.Native")]
+pub fn resume_remembered_login<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) -> bool {
+    enter(env, |_| Ok(registry::find(hsm)?.resume_crypto_user()))
+}
+
+#[jni_mangle("strongroom.jce.Native")]
 pub fn logout<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) {
     enter(env, |_| Ok(registry::find(hsm)?.logout()?));
 }

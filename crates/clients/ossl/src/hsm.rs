@@ -8,7 +8,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock, RwLock};
 
-use strongroom_client::{Call, Client, ClientOptions, Config, Error, Search};
+use strongroom_client::{Call, Client, ClientOptions, Config, Error, RememberedLogin, Search};
 use strongroom_ffi_support::fork::{PerProcess, watch};
 use strongroom_ffi_support::lock::{lock, read, write};
 use strongroom_ffi_support::shared::SharedSlotVersion;
@@ -151,8 +151,18 @@ fn connected() -> Result<Client> {
     let client = open()?;
     if has_credential() {
         client.ensure_login(|| log_in(|login| login.log_in(&client)))?;
+    } else if client.logged_in().is_none() {
+        resume_remembered_login();
     }
     Ok(client)
+}
+
+/// Takes the login of `strongroom login`, if there is one. Returns whether somebody is logged in then.
+pub(crate) fn resume_remembered_login() -> bool {
+    let resume = |client: Client| {
+        client.ensure_login(|| client.resume_crypto_user().then_some(()).ok_or(())).is_ok()
+    };
+    RememberedLogin::all().next().is_some() && open().is_ok_and(resume)
 }
 
 fn log_in(how: impl FnOnce(&SharedLogin) -> Result<Option<SharedSlotVersion>>) -> Result<()> {

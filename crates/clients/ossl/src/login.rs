@@ -63,7 +63,7 @@ impl SharedLogin {
         }
         let has_workload_credential = client.config().login.is_some();
         if !has_workload_credential && !self.has_pin() {
-            return Err(not_logged_in());
+            return if client.resume_crypto_user() { Ok(None) } else { Err(not_logged_in()) };
         }
         if let Some((login, held)) = self.shared.take() {
             match client.resume(&login) {
@@ -113,7 +113,7 @@ impl SharedLogin {
         client: &Client,
         pin: &[u8],
     ) -> Result<Option<SharedSlotVersion>> {
-        if client.logged_in().is_some() {
+        if client.logged_in().is_some() && !client.uses_remembered_login() {
             return Ok(None);
         }
         prove(client, pin)?;

@@ -45,6 +45,10 @@ pub(crate) trait Hsm: Send + Sync {
     fn has_workload_credential(&self) -> bool;
     /// Logs the application in with that token or key.
     fn login_workload(&self) -> Result<()>;
+    /// Logs the application in as `strongroom login` has. Returns whether that worked.
+    fn resume_remembered_login(&self) -> bool {
+        false
+    }
     /// Logs the application out, on all its connections.
     fn logout(&self) -> Result<()>;
     /// The role of the application's login.
@@ -91,6 +95,10 @@ impl Hsm for Client {
 
     fn has_workload_credential(&self) -> bool {
         self.config().login.is_some()
+    }
+
+    fn resume_remembered_login(&self) -> bool {
+        self.resume_crypto_user()
     }
 
     fn login_workload(&self) -> Result<()> {

@@ -56,6 +56,12 @@ pub(crate) fn login(
         });
     }
     let cloudhsm = session.module.is_cloudhsm();
+    let resume =
+        || session.module.hsm.resume_remembered_login().then_some(()).ok_or(Ckr(CKR_PIN_INCORRECT));
+    let has_no_credentials = cloudhsm && user_type == CKU_USER && user.is_none() && pin.is_empty();
+    if has_no_credentials && begin(session, Role::CryptoUser, resume).is_ok() {
+        return Ok(());
+    }
     let credentials = match user {
         Some(user) if cloudhsm => {
             let joined = Zeroizing::new([user, b":", pin].concat());

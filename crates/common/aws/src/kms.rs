@@ -1,4 +1,4 @@
-//! The client for a seal's two calls to a service with AWS's KMS API: Encrypt and Decrypt.
+//! Calls to a service with AWS's KMS API: a seal's Encrypt and Decrypt, and the activation of an application.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,6 +19,8 @@ use crate::{Environment, partition, profile};
 
 /// Names the cluster whose HSM is being sealed. That cluster's own gateway refuses the request.
 pub const SEALED_CLUSTER_HEADER: &str = "x-strongroom-sealed-cluster";
+/// The `X-Amz-Target` with which an application's access key becomes known to a gateway of ours.
+pub const ACTIVATE_APPLICATION: &str = "Strongroom.ActivateApplication";
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: u64 = 64 * 1024;
@@ -147,6 +149,36 @@ impl KmsClient {
     }
 }
 
+/// Sends a gateway of ours the access key that an admin's request has named. Returns the ARN of the application's key.
+///
+/// # Errors
+/// The outer one if the gateway was not reached.
+pub fn activate_application(
+    http: &HttpSettings,
+    url: &str,
+    id: &str,
+    secret: &str,
+) -> io::Result<Result<String, KmsError>> {
+    let endpoint = parse_endpoint(url).map_err(io::Error::other)?;
+    let body = Zeroizing::new(format!(r#"{{"AccessKeyId":{id:?},"SecretAccessKey":{secret:?}}}"#));
+    let request = Request::post(&endpoint)
+        .header("content-type", "application/x-amz-json-1.1")
+        .header("x-amz-target", ACTIVATE_APPLICATION);
+    let unreachable = |e| io::Error::other(format!("cannot reach {url}: {e}"));
+    let request = request.body(body.as_bytes()).map_err(io::Error::other)?;
+    let (head, body) =
+        http.agent(&endpoint, TIMEOUT).run(request).map_err(unreachable)?.into_parts();
+    let body =
+        body.into_with_config().limit(RESPONSE_BYTES_MAX).read_to_vec().map_err(unreachable)?;
+    Ok(match serde_json::from_slice(&body) {
+        Ok(UsedKey { arn }) if head.status == 200 => Ok(truncate(&arn)),
+        _ => Err(parse_error(
+            head.status.as_u16(),
+            &serde_json::from_slice(&body).unwrap_or_default(),
+        )),
+    })
+}
+
 /// A response without the wanted member.
 #[derive(Debug)]
 pub enum KmsError {
@@ -193,9 +225,14 @@ pub fn parse_response(
     if let (200, Some(Ok(bytes))) = (status, text(member).map(|it| STANDARD.decode(it))) {
         return Ok(bytes.into());
     }
-    let code = text("__type").ok_or(KmsError::Malformed(status))?;
+    Err(parse_error(status, &body))
+}
+
+fn parse_error(status: u16, body: &Value) -> KmsError {
+    let text = |name: &str| body.get(name).and_then(Value::as_str);
+    let Some(code) = text("__type") else { return KmsError::Malformed(status) };
     let message = text("message").or(text("Message")).unwrap_or_default().trim_end_matches('.');
-    Err(KmsError::Service { code: truncate(code), message: truncate(message) })
+    KmsError::Service { code: truncate(code), message: truncate(message) }
 }
 
 fn truncate(text: &str) -> String {

@@ -72,7 +72,7 @@ pub use mechanism::{Mechanism, MechanismKind};
 pub use params::Params;
 pub use random::random;
 pub use scheme::{Scheme, SlhDsaSet};
-pub use schemes::{decapsulate, encapsulate, ml_dsa_mu};
+pub use schemes::{MlDsaMuHasher, decapsulate, encapsulate, ml_dsa_mu};
 pub use schnorr::SCHNORR_SIGNATURE_BYTES;
 pub use secret::SecretBytes;
 pub use self_test::{broken, self_test, test_all_mechanisms};

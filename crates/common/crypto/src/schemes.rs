@@ -259,10 +259,34 @@ fn signing_context<'a>(params: &Params<'a>) -> Result<(&'a [u8], Option<Hash>), 
 
 /// Mu of pure ML-DSA (FIPS 204, algorithms 2 and 7), with which the HSM signs a message that is too long to send.
 pub fn ml_dsa_mu(key: &Key, context: &[u8], message: &[u8]) -> Result<Vec<u8>, Error> {
-    let length = u8::try_from(context.len()).map_err(|_| Error::ParameterInvalid)?;
-    let of_key = digest::shake256(key.scheme_public().ok_or(Error::KeyType)?, MU_BYTES);
-    let input = [of_key.as_bytes(), &[0, length], context, message].concat();
-    Ok(digest::shake256(&input, MU_BYTES).as_bytes().to_vec())
+    let mut hasher = MlDsaMuHasher::new(key, context)?;
+    hasher.update(message);
+    Ok(hasher.finish())
+}
+
+/// [`ml_dsa_mu`] of a message in parts.
+pub struct MlDsaMuHasher(digest::Shake256);
+
+impl MlDsaMuHasher {
+    /// Begins a message for this public key.
+    pub fn new(key: &Key, context: &[u8]) -> Result<Self, Error> {
+        let length = u8::try_from(context.len()).map_err(|_| Error::ParameterInvalid)?;
+        let of_key = digest::shake256(key.scheme_public().ok_or(Error::KeyType)?, MU_BYTES);
+        let mut hasher = Self(digest::Shake256::new());
+        hasher.update(&[of_key.as_bytes(), &[0, length], context].concat());
+        Ok(hasher)
+    }
+
+    /// Adds a part.
+    pub fn update(&mut self, part: &[u8]) {
+        self.0.update(part);
+    }
+
+    /// Mu.
+    #[must_use]
+    pub fn finish(self) -> Vec<u8> {
+        self.0.finish(MU_BYTES)
+    }
 }
 
 /// Mu of HashML-DSA (FIPS 204, algorithms 4 and 7): `SHAKE256(SHAKE256(pk) || M')`, where M' is

@@ -31,6 +31,15 @@ pub(crate) fn complete(record: &mut ChangeRecord, state: &State, command: &Comma
             add_binding(record, state, state.binding(verified.binding)?)?;
             record.workload.as_mut().map(|it| it.add_token_subject(token_subject))
         }
+        Command::CreateUser { application: Some(keys), .. } => add_binding(
+            record,
+            state,
+            &LoginBinding {
+                public_key: keys.login_key.clone(),
+                kms_access_hash: keys.kms_access_hash.clone(),
+                ..LoginBinding::default()
+            },
+        ),
         Command::ChangeTrust { change } => match &**change {
             TrustChange::SetIssuer(issuer) => add_issuer(record, state, issuer),
             TrustChange::RemoveIssuer(name) => {
@@ -88,6 +97,7 @@ fn add_binding(record: &mut ChangeRecord, state: &State, binding: &LoginBinding)
         subject: bounded(&binding.display_subject()),
         kms_role: bounded(&binding.kms_role),
         detail: match binding.max_age_seconds {
+            0 if !binding.kms_access_hash.is_empty() => "with a KMS access key".to_owned(),
             0 => String::new(),
             seconds => format!("maximum age {seconds} s"),
         },

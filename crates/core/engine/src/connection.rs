@@ -57,6 +57,8 @@ pub struct Connection {
     pub(crate) claim: Option<LoginClaim>,
     /// For a login by token or key.
     pub(crate) age_limit: Option<LoginAgeLimit>,
+    /// As [`strongroom_vault::Login::expires_ms`].
+    pub(crate) login_expires_ms: u64,
     pub(crate) uses: Arc<UseBuffer>,
     pub(crate) authorizations: AuthorizationCache,
     /// The actor that `authorizations`'s authorisations are for.
@@ -85,6 +87,7 @@ impl Connection {
             login: None,
             claim: None,
             age_limit: None,
+            login_expires_ms: 0,
             uses,
             authorizations: AuthorizationCache::default(),
             hot_actor: Actor::Anonymous,
@@ -261,6 +264,7 @@ impl Connection {
 
     fn run_attached(&mut self, mut operation: Operation) -> Result<Option<Outcome>, Error> {
         self.check_login_age(&operation)?;
+        self.check_remembered_login(&operation)?;
         // The vault refuses an auditor too, but a search would just find nothing.
         let is_auditor = self.claim.as_ref().is_some_and(|claim| claim.role == Role::Auditor);
         let &OperationSpec { roles, level, .. } = operation.spec();

@@ -104,6 +104,8 @@ pub enum Command {
         factor: Option<SignerKey>,
         /// In its place: a key for approvals (from level 5 on).
         signing_key: Option<Vec<u8>>,
+        /// For an application. Its password is then disabled.
+        application: Option<Box<crate::trust::ApplicationKeys>>,
     },
     /// Remove a user.
     DeleteUser {
@@ -149,6 +151,8 @@ pub enum Command {
         epoch: u64,
         /// The client's public key; see [`crate::Login`].
         client_key: [u8; 32],
+        /// See [`crate::Login::expires_ms`].
+        is_remembered: bool,
     },
     /// A login that an HSM gave while it was cut off becomes the cluster's (`System`). The failures that
     /// it counted meanwhile were merged before. Refused if the user's epoch has changed.

@@ -99,6 +99,8 @@ pub const HAS_DUAL_CONTROL: u32 = 5;
 pub const SHARES_LIMITS: u32 = 5;
 /// A login from a cut-off HSM is adopted only once, and leaves the user's failed logins as they are.
 pub const ADOPTS_LOGINS_ONCE: u32 = 5;
+/// A login can be a remembered one, which expires. A user can be created with a login key in place of a password.
+pub const HAS_REMEMBERED_LOGINS: u32 = 5;
 
 impl State {
     /// The log's level. It never falls.

@@ -125,6 +125,20 @@ pub struct LoginBinding {
     /// For a gateway's key: the member with which the binding ends. Else 0.
     #[prost(uint64, tag = "8")]
     pub node: u64,
+    /// As [`ApplicationKeys::kms_access_hash`].
+    #[prost(bytes = "vec", tag = "9")]
+    pub kms_access_hash: Vec<u8>,
+}
+
+/// What a new application has in place of a password.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ApplicationKeys {
+    /// The key with which it logs in, SubjectPublicKeyInfo, DER.
+    #[prost(bytes = "vec", tag = "1")]
+    pub login_key: Vec<u8>,
+    /// SHA-256 of its KMS access key, or empty. The KMS gateways accept that access key while the binding exists.
+    #[prost(bytes = "vec", tag = "2")]
+    pub kms_access_hash: Vec<u8>,
 }
 
 impl LoginBinding {

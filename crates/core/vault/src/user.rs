@@ -225,6 +225,8 @@ pub struct Login {
     pub seen_ms: u64,
     /// For a login by token or key. It ends with its binding, and `epoch` does not count.
     pub verified: Option<VerifiedBinding>,
+    /// For a login that is remembered in a file: when it ends. Otherwise 0.
+    pub expires_ms: u64,
 }
 
 impl Login {

@@ -79,6 +79,7 @@ impl Vault {
             verifier: verifier(),
             factor: None,
             signing_key: None,
+            application: None,
         };
         vault.apply(Actor::Login(admin), create);
         let (login, user) = vault.login("alice", Role::CryptoUser);
@@ -91,7 +92,12 @@ impl Vault {
         else {
             panic!("no {name}");
         };
-        let open = Command::OpenLogin { user: user.id, epoch: user.epoch, client_key: [7; 32] };
+        let open = Command::OpenLogin {
+            user: user.id,
+            epoch: user.epoch,
+            client_key: [7; 32],
+            is_remembered: false,
+        };
         let Outcome::LoginOpened(login) = self.apply(Actor::Anonymous, open) else {
             panic!("no login");
         };

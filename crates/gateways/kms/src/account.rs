@@ -3,8 +3,6 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use strongroom_aws::document::DocumentBuilder;
 use strongroom_aws::error::shown;
@@ -14,7 +12,7 @@ use strongroom_wire::message::RecordContent;
 use zeroize::Zeroizing;
 
 use crate::cluster::{Attempt, Cluster, RecordFilter, RecordSource, RecordValue};
-use crate::credential::{self, AccessKey, ListenerKind, UserRights};
+use crate::credential::{self, AccessKey, ListenerKind, NewAccessKey, UserRights};
 use crate::error::{self, ApiError, Error, bail};
 use crate::events::RequestEvent;
 use crate::key::Alias;
@@ -243,12 +241,8 @@ impl AccountOwner {
         id: Option<&str>,
         secret: Option<SecretAccessKey>,
     ) -> Result<(String, SecretAccessKey), Error> {
-        let random = crate::random::<16>()?;
-        let id = id.map_or_else(|| credential::access_key_id("AKIA", &random), str::to_owned);
-        let bytes = Zeroizing::new(crate::random::<36>()?);
-        // AWS wants 40 characters for the one, and 43 to 64 for the other.
-        let length = if listener_kind == ListenerKind::Kms { 30 } else { bytes.len() };
-        let secret = secret.unwrap_or_else(|| STANDARD.encode(&bytes[..length]).into());
+        let random = NewAccessKey::generate(listener_kind)?;
+        let (id, secret) = (id.map_or(random.id, str::to_owned), secret.unwrap_or(random.secret));
         let name = listener_kind.record_name(&id);
         self.run(|attempt| {
             check(attempt, listener_kind, settings)?;
@@ -341,7 +335,11 @@ fn check(
 }
 
 /// One signed request lets anyone guess its secret offline, so only an emulator takes short ones.
-fn check_credentials(account: &Account, id: &str, secret: &SecretAccessKey) -> error::Result<()> {
+pub(crate) fn check_credentials(
+    account: &Account,
+    id: &str,
+    secret: &SecretAccessKey,
+) -> error::Result<()> {
     let (id_min, secret_min) = if account.is_emulator { (1, 1) } else { (16, 32) };
     if id.len() < id_min || !credential::is_id(id) {
         bail!("the access key's id must be {id_min} to 128 letters, digits and _-");

@@ -4,14 +4,18 @@ use std::cell::OnceCell;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use strongroom_aws::sigv4::{self, Request, SecretAccessKey};
 use strongroom_aws::throttle::{RateLimit, RateLimiter};
+use strongroom_crypto::Hash;
 use strongroom_wire::message::{PutRecord, RecordContent};
+use zeroize::Zeroizing;
 
 use crate::account::is_word;
 use crate::cluster::{Attempt, Plaintext, Record, RecordValue, held};
-use crate::error::{ErrorCode, Result, bail, internal};
+use crate::error::{Error, ErrorCode, Result, bail, internal};
 use crate::events::RequestEvent;
 use crate::lock;
 use crate::spec::{KeySpec, KeyUsage};
@@ -75,6 +79,26 @@ pub struct AccessKey {
     /// XKS: patterns of the AWS principals for which KMS may call. Without any, it may for all.
     #[prost(string, repeated, tag = "6")]
     pub principals: Vec<String>,
+    /// KMS: for an application's access key, its limits.
+    #[prost(message, optional, tag = "7")]
+    pub application: Option<ApplicationScope>,
+}
+
+/// What binds the access key of `strongroom app add --kms`.
+#[derive(Clone, PartialEq, Message)]
+pub struct ApplicationScope {
+    /// The record of the only key that it can use, whatever other keys' policies and grants say.
+    #[prost(string, tag = "1")]
+    pub(crate) key_record: String,
+    /// The binding with which it ends.
+    #[prost(uint64, tag = "2")]
+    pub(crate) binding_id: u64,
+    /// That binding's hash of it. After a restore, another binding can get the same id.
+    #[prost(bytes = "vec", tag = "3")]
+    pub(crate) access_hash: Vec<u8>,
+    /// In place of [`AccessKey::sealed_secret`], so that a gateway that does not know these limits refuses the key.
+    #[prost(bytes = "vec", tag = "4")]
+    pub(crate) sealed_secret: Vec<u8>,
 }
 
 impl RecordValue for AccessKey {
@@ -93,7 +117,10 @@ impl AccessKey {
             .make(KeySpec::Aes.generate(&format!("kms:{name}"), KeyUsage::Encrypt.uses()))?;
         let sealed =
             attempt.salted_encrypt(key, name.into(), Plaintext::Given(secret.bytes()), false)?;
-        let value = Self { sealed_secret: sealed.ciphertext.clone(), ..self.clone() };
+        let mut value = self.clone();
+        let place =
+            value.application.as_mut().map_or(&mut value.sealed_secret, |it| &mut it.sealed_secret);
+        place.clone_from(&sealed.ciphertext);
         Ok(PutRecord { add: vec![held(1, key)], ..value.put(name, RecordContent::default()) })
     }
 }
@@ -118,10 +145,43 @@ impl AccessKey {
             .key(1)
             .ok_or_else(|| internal("the access key is damaged: its encryption key is missing"))?;
         let aad = record.name.clone().into();
-        let bytes = attempt.salted_decrypt(key.handle, aad, &record.value.sealed_secret)?;
+        let Self { application, sealed_secret, .. } = &record.value;
+        let sealed = application.as_ref().map_or(sealed_secret, |it| &it.sealed_secret);
+        let bytes = attempt.salted_decrypt(key.handle, aad, sealed)?;
         String::from_utf8(bytes)
             .map(SecretAccessKey::from)
             .map_err(|_| internal("the access key is damaged: its secret is not UTF-8"))
+    }
+}
+
+/// An access key before the gateways know it.
+pub struct NewAccessKey {
+    /// Its id.
+    pub id: String,
+    /// Its secret.
+    pub secret: SecretAccessKey,
+}
+
+impl NewAccessKey {
+    /// A random one.
+    ///
+    /// # Errors
+    /// If the system gives no random bytes.
+    pub fn generate(listener_kind: ListenerKind) -> std::result::Result<Self, Error> {
+        let bytes = Zeroizing::new(crate::random::<36>()?);
+        // AWS wants 40 characters for the one, and 43 to 64 for the other.
+        let length = if listener_kind == ListenerKind::Kms { 30 } else { bytes.len() };
+        Ok(Self {
+            id: access_key_id("AKIA", &crate::random::<16>()?),
+            secret: STANDARD.encode(&bytes[..length]).into(),
+        })
+    }
+
+    /// What an admin's request has in its place.
+    #[must_use]
+    pub fn hash(&self) -> Vec<u8> {
+        Hash::Sha256
+            .digest(&Zeroizing::new([self.id.as_bytes(), b":", self.secret.bytes()].concat()))
     }
 }
 

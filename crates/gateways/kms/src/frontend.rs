@@ -7,13 +7,13 @@ use strongroom_aws::sigv4::{self, Request};
 use strongroom_wire::message;
 
 use crate::cluster::Attempt;
-use crate::credential::UserRights;
+use crate::credential::{AccessKey, UserRights};
 use crate::emulator::Identity;
 use crate::error::{ApiError, ErrorCode, Result, bail, refuse};
 use crate::events::RequestEvent;
 use crate::request_context::{Caller, RequestContext};
 use crate::server::{Gateway, HttpProtocol};
-use crate::{operations, role};
+use crate::{application, operations, role};
 
 pub(crate) const KMS: HttpProtocol = HttpProtocol {
     name: "kms",
@@ -25,6 +25,9 @@ pub(crate) const KMS: HttpProtocol = HttpProtocol {
 
 fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) -> Result<Document> {
     let target = request.text("x-amz-target").filter(|_| request.method == "POST");
+    if target == Some(strongroom_aws::kms::ACTIVATE_APPLICATION) {
+        return application::activate(gateway, &decode(request.body)?, event);
+    }
     let Some(name) = target.and_then(|target| target.strip_prefix("TrentService.")) else {
         bail!(
             ErrorCode::UnknownOperation,
@@ -79,7 +82,10 @@ pub(crate) fn authenticate(
     }
     let account = &gateway.account;
     let access = gateway.kms.admit(attempt, request, &account.region, service, event)?;
-    Ok(Caller::new(account.principal("user/") + &access.value.user, access.value.rights()))
+    let AccessKey { user, application, .. } = &access.value;
+    let only_key =
+        application.as_ref().map(|it| application::admit(gateway, attempt, it)).transpose()?;
+    Ok(Caller { only_key, ..Caller::new(account.principal("user/") + user, access.value.rights()) })
 }
 
 fn refusal(error: &ApiError) -> (&'static str, u16, Document) {

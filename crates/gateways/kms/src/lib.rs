@@ -8,11 +8,13 @@
 //!
 //! A request goes from `server` through `frontend` (authentication) to its row in `operations`. There `request_context` finds
 //! the key and asks `policy`, and `cluster` talks to the HSMs. `xks` and `kubernetes` are the other two fronts.
-//! `sts` exchanges a platform's token for the credentials of a `role`. `emulator` is for accounts that serve tests.
+//! `sts` exchanges a platform's token for the credentials of a `role`. `application` serves `strongroom app add --kms`.
+//! `emulator` is for accounts that serve tests.
 
 #![forbid(unsafe_code)]
 
 mod account;
+mod application;
 mod ciphertext;
 mod cluster;
 mod credential;
@@ -41,7 +43,7 @@ use cluster::{KmsProtocol, Protocol as _};
 use strongroom_gateway::{lock, now_ms};
 
 pub use account::AccountOwner;
-pub use credential::{AccessKey, ListenerKind, UserRights};
+pub use credential::{AccessKey, ApplicationScope, ListenerKind, NewAccessKey, UserRights};
 pub use emulator::Seed;
 pub use error::Error;
 pub use role::RoleSummary;

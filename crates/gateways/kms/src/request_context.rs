@@ -22,11 +22,13 @@ pub(crate) struct Caller {
     /// For temporary credentials: the ARN of the session, while `arn` is its role's.
     pub(crate) session_arn: Option<String>,
     pub(crate) rights: UserRights,
+    /// For an application: the record of the only key that it can use.
+    pub(crate) only_key: Option<String>,
 }
 
 impl Caller {
     pub(crate) fn new(arn: String, rights: UserRights) -> Self {
-        Self { arn, session_arn: None, rights }
+        Self { arn, session_arn: None, rights, only_key: None }
     }
 
     pub(crate) fn root(account: &Account) -> Self {
@@ -216,6 +218,10 @@ impl<'a> RequestContext<'a> {
         context: Option<&EncryptionContext<'_>>,
         suffices: impl Fn(&Grant) -> bool,
     ) -> Result<()> {
+        if self.caller.only_key.as_ref().is_some_and(|it| *it != key.record.name) {
+            return Err(self
+                .denied(&key.arn, "because an application's access key is for its own key alone"));
+        }
         match self.decide(key.policy(self.account)?, key, context)? {
             PolicyDecision::Allow => return Ok(()),
             PolicyDecision::Deny => {

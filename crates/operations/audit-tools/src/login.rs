@@ -46,6 +46,13 @@ pub fn connect(cluster_dir: &ClusterDir) -> Result<Client, LoginError> {
             client.login(user, role, password.as_bytes())?;
         }
         _ => {
+            let remembered = client.remembered_login().filter(|it| it.role() != Role::CryptoUser);
+            if let Some(login) =
+                remembered.filter(|_| matches!(cluster_dir.credentials(), Ok(None)))
+            {
+                client.resume_remembered(&login)?;
+                return Ok(client);
+            }
             let credentials = cluster_dir.credentials()?.ok_or_else(|| {
                 usage!(
                     "only admins and auditors can read the audit log and list all keys: set CLOUDHSM_ROLE=admin or auditor, and \

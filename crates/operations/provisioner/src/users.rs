@@ -139,6 +139,8 @@ pub fn create(client: &Client, login: &Login) -> Result<bool> {
         password,
         key: None,
         signing_key: Vec::new(),
+        kms_access_hash: Vec::new(),
+        login_key: Vec::new(),
     })?;
     Ok(true)
 }

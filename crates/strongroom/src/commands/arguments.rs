@@ -123,6 +123,11 @@ pub(crate) struct KitOptions {
 }
 
 impl KitOptions {
+    /// Whether the command line names the kit or its passphrase.
+    pub(crate) fn is_given(&self) -> bool {
+        self.named_file().is_some() || self.passphrase_file.is_some()
+    }
+
     pub(crate) fn file(&self, owner_dir: &OwnerDir) -> PathBuf {
         self.named_file().unwrap_or_else(|| owner_dir.kit_file())
     }

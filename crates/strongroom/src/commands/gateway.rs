@@ -18,6 +18,7 @@ use strongroom_provisioner::driver::GatewayDirectory;
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_region::gateway::LocalGateway;
 use strongroom_region::signals::catch_stop_signals;
+use strongroom_wire::cure::DeploymentMode;
 use strongroom_wire::health::ProblemKind;
 use zeroize::Zeroizing;
 
@@ -60,7 +61,7 @@ const DESCRIPTORS: u64 = 16_384;
 
 /// This process as a gateway, or as one of its owner's commands.
 pub(super) struct GatewayProcess {
-    kind: GatewayKind,
+    pub(super) kind: GatewayKind,
     /// Without one, the HSMs and the PIN come from the environment.
     pub(super) target: Option<Target>,
     is_memory_locked: bool,
@@ -74,8 +75,15 @@ impl GatewayProcess {
         strongroom_hsm::raise_descriptor_limit(DESCRIPTORS);
         let target = region
             .map(|region| {
-                let has_credential =
-                    OwnerDir::new(&region).caller(CallerRole::Gateways).key.exists();
+                let owner_dir = OwnerDir::new(&region);
+                let has_credential = owner_dir.caller(CallerRole::Gateways).key.exists();
+                let is_of_servers = region.deployment() == DeploymentMode::Servers;
+                if is_of_servers && !has_credential && kit.named_file().is_none() && !owner_dir.kit_file().exists() {
+                    return Err(usage!(
+                        "this needs the recovery kit (--kit FILE), or as --dir a credential from `strongroom credential add NAME \
+                         --role gateways`. An admin needs neither for `strongroom app add NAME --kms`"
+                    ));
+                }
                 kit.open(region, !has_credential, &kit.prompts(&ClaimOptions::default()))
             })
             .transpose()?;

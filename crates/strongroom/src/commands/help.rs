@@ -11,7 +11,9 @@ use strongroom_provisioner::{Error, Result};
 use super::{Arguments, json_output};
 
 /// Every visible command, by task.
-const GROUPS: [(&str, &[&str]); 9] = [
+const GROUPS: [(&str, &[&str]); 11] = [
+    ("Use keys", &["login", "logout", "key", "sign", "verify", "approve"]),
+    ("Manage people and applications", &["access", "app"]),
     (
         "Run a cluster of servers",
         &["server", "init", "add", "restore", "kit", "credential", "appliance"],

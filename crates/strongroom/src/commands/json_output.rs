@@ -17,7 +17,9 @@ use strongroom_provisioner::{Error, ReportedFact};
 const OPTION: &str = "json";
 
 /// The commands whose facts are collected into one object.
-const OBJECT_COMMANDS: &str = "server, server setup, server reseal, init, add, restore, up, down, upgrade, renew, replace, \
+const OBJECT_COMMANDS: &str = "login, logout, key create, key list, key show, key public, key share, key unshare, \
+    key rotate, key delete, key undelete, sign, verify, approve, app add, access add, access list, access show, access remove, \
+    server, server setup, server reseal, init, add, restore, up, down, upgrade, renew, replace, \
     leave, zeroise, recover, accept-loss, salvage, unlock, confirm-clock, version, \
     appliance configure, appliance measure, appliance set, \
     kit check, kit passphrase, kit split, kit rotate, credential add, credential revoke, \

@@ -38,6 +38,8 @@ pub(crate) fn start(command: &Command) -> Result {
         Command::Host(HostCommand::Add { .. }) => "warn,strongroom_seal=error",
         // Its report has the warnings of its client.
         Command::Doctor(_) => "warn,strongroom_client=error",
+        // Its user need not know that an HSM is down.
+        Command::Everyday(_) => "warn,strongroom_client=error",
         _ => "warn",
     };
     let is_service = default.starts_with("info");

@@ -12,6 +12,7 @@ pub(crate) mod container;
 mod control;
 mod credential;
 mod doctor;
+mod everyday;
 mod gateway;
 mod gateway_records;
 mod help;
@@ -69,6 +70,8 @@ those names to this program).\nSTRONGROOM_LOG sets what is logged: error, warn, 
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
+    #[command(flatten)]
+    Everyday(everyday::EverydayCommand),
     /// Run this machine's HSM for a cluster: start it, back it up, archive its audit log
     ///
     /// A new server waits until `init`, `add`, `replace` or `restore` claims it. From then on it needs no other machine
@@ -252,7 +255,9 @@ impl Command {
 
 /// Parses the arguments and runs the command.
 pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
-    let matches = help::command_line().get_matches_from(argv);
+    let matches = help::command_line()
+        .try_get_matches_from(&argv)
+        .unwrap_or_else(|it| everyday::with_tip(it, &argv).exit());
     let command = Arguments::from_arg_matches(&matches).unwrap_or_else(|e| e.exit()).command;
     json_output::start(&matches);
     let result = run_command(command);
@@ -265,6 +270,7 @@ fn run_command(command: Command) -> Result<ExitCode> {
     let _pipes = (!command.is_service()).then(strongroom_files::PipeCache::enable);
     let progress = &progress();
     match command {
+        Command::Everyday(command) => everyday::run(command),
         Command::Server(options) => server::run(*options),
         Command::Init(options) => servers::init(options),
         Command::Add(options) => servers::add(&options),

@@ -158,7 +158,10 @@ impl History {
     fn login(&mut self, name: &str, role: Role) -> Actor {
         self.must(Actor::Anonymous, Command::ChargeLogin { name: name.to_owned(), role });
         let (user, epoch) = self.user(name);
-        match self.must(Actor::Anonymous, Command::OpenLogin { user, epoch, client_key: [7; 32] }) {
+        match self.must(
+            Actor::Anonymous,
+            Command::OpenLogin { user, epoch, client_key: [7; 32], is_remembered: false },
+        ) {
             Outcome::LoginOpened(login) => Actor::Login(login),
             other => panic!("no login: {other:?}"),
         }
@@ -174,6 +177,7 @@ impl History {
                 verifier: verifier(),
                 factor: None,
                 signing_key: None,
+                application: None,
             },
         );
     }

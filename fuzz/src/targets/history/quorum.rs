@@ -35,6 +35,7 @@ pub(super) fn history() -> History {
             verifier: verifier(),
             factor: Some(key),
             signing_key: None,
+            application: None,
         },
     );
     history.must(

@@ -1,20 +1,30 @@
 from_nothing
 # start NUMBER: starts the command, and returns once the reader sees that it waits for that request.
 start() { run; await "grep 'request $1 needs 2 approvals' ~/page.log"; }
-@ crypto sign
-if run; then exit 1; fi
+printf 'a-password\na-password\n' > ~/passwords
+# A shared pipe would let the first command take all answers.
+means '--public-key $name.pub' '--public-key $name.pub < ~/passwords'
+means 'login $name;' 'login $name < ~/passwords;'
+means '.key; done' '.key <<< yes; done'
 @ openssl req -x509
 start 1
 @ openssl ca
 start 2
-@ -gencert
-start 3
-@ request approve
-# The reader types `yes` at each prompt. A shared pipe would let the first command take both answers.
-means '.key; done' '.key <<< yes; done'
+@ strongroom approve
 run <<< yes
+@ strongroom login
+run < ~/passwords
 @ strongroom down
-# The page advises encrypted files, and no step uses one.
-openssl genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-384 -aes256 -pass pass:secret -out encrypted.key
-cloudhsm-cli user change-quorum token-sign register --sign-with encrypted.key <<< secret > /dev/null
+mute
+# The page says that PKCS#11 programs wait too, and advises encrypted files.
+openssl pkey -in alice.key -aes256 -passout pass:secret -out encrypted.key
+module=$(. ca/env; echo "$STRONGROOM_PKCS11")
+as_ca pkcs11-tool --module "$module" --login --pin none --sign --mechanism ECDSA-SHA384 --input-file ca.cnf --output-file ca.sig &
+await "grep 'request 3 needs 2 approvals' ~/page.log"
+strongroom login alice < ~/passwords
+printf 'yes\nsecret\n' | strongroom approve 3 --sign-with encrypted.key
+strongroom login carol < ~/passwords
+strongroom approve 3 --sign-with carol.key <<< yes
+wait $!
+unmute
 run

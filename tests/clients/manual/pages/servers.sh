@@ -1,6 +1,7 @@
 # $KIT holds an option and its value.
 # shellcheck disable=SC2086
 on_servers
+printf '127.0.5.%s kms.example\n' 1 2 3 >> hosts
 @ --dir hsm-data
 means 192.0.2.1 127.0.5.9
 means /var/backups/strongroom "$HOME/backups"
@@ -12,10 +13,9 @@ wait $!
 @ strongroom init
 run_with $KIT --user-password-file password
 @ access-key create
-run_with $KIT | tee access-key.json
-AWS_ACCESS_KEY_ID=$(jq -r .AccessKeyId access-key.json)
-AWS_SECRET_ACCESS_KEY=$(jq -r .SecretAccessKey access-key.json)
-export AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY
+run_with $KIT
+@ strongroom login
+run < password
 @ kmip client add
 strongroom init hsm{1,2,3}.example --dir prod --kmip $KIT --user-password-file password > kmip.log
 run_with $KIT

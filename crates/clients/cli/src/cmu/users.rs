@@ -113,7 +113,15 @@ pub(super) fn create(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(
     cmu.change("createUser", |session| {
         let (user, role, password) =
             (user.name, user.role.into(), user.password.as_bytes().to_vec());
-        session.create_user(CreateUser { user, role, password, key, signing_key: Vec::new() })
+        session.create_user(CreateUser {
+            user,
+            role,
+            password,
+            key,
+            signing_key: Vec::new(),
+            login_key: Vec::new(),
+            kms_access_hash: Vec::new(),
+        })
     })
 }
 

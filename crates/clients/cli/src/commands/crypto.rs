@@ -3,9 +3,6 @@
 //! Data is hashed here if a scheme has a hash function, as CloudHSM's client does: the HSM sees a digest, so a file of
 //! any size costs one small request. Ed25519 and ML-DSA take the data itself.
 
-use std::fs::File;
-use std::io::Read as _;
-
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use cryptoki_sys::*;
@@ -231,15 +228,9 @@ fn hashed(input: &DataInput, hash: Hash) -> Result<Vec<u8>> {
 
 /// All the data, which goes to the HSM.
 fn whole(input: &DataInput) -> Result<Vec<u8>> {
-    let (given, path) = match (&input.data, &input.data_path) {
-        (Some(data), _) => return Ok(data.0.clone()),
-        (None, Some(path)) => (File::open(path).map_err(Error::file(path))?, path),
+    match (&input.data, &input.data_path) {
+        (Some(data), _) => Ok(data.0.clone()),
+        (None, Some(path)) => files::at_most(path, DATA_BYTES_MAX, "the limit is 1 MiB"),
         (None, None) => bail!("Give --data or --data-path"),
-    };
-    let mut data = Vec::new();
-    given.take(DATA_BYTES_MAX as u64 + 1).read_to_end(&mut data).map_err(Error::file(path))?;
-    if data.len() > DATA_BYTES_MAX {
-        bail!("{} is too big: the limit is 1 MiB", path.display());
     }
-    Ok(data)
 }

@@ -74,6 +74,16 @@ pub(crate) fn digest(path: &Path, hash: Hash) -> Result<Vec<u8>> {
     Ok(hasher.finish())
 }
 
+/// A file's bytes. `too_long` says why a longer one is refused.
+pub(super) fn at_most(path: &Path, bytes_max: usize, too_long: &str) -> Result<Vec<u8>> {
+    let (file, mut data) = (std::fs::File::open(path).map_err(Error::file(path))?, Vec::new());
+    file.take(bytes_max as u64 + 1).read_to_end(&mut data).map_err(Error::file(path))?;
+    if data.len() > bytes_max {
+        return Err(usage!("{} is too big: {too_long}", path.display()));
+    }
+    Ok(data)
+}
+
 /// Passes a file of any size to `consume`.
 pub(super) fn for_each_block(path: &Path, mut consume: impl FnMut(&[u8])) -> Result<()> {
     let mut file = std::fs::File::open(path).map_err(Error::file(path))?;

@@ -1,5 +1,7 @@
 //! `key generate-symmetric …` and `key generate-asymmetric-pair …`
 
+use std::io::IsTerminal as _;
+
 use cryptoki_sys::*;
 use serde_json::{Value, json};
 use strongroom_client::Call as _;
@@ -7,7 +9,7 @@ use strongroom_wire::message::{Attribute, GenerateKey, GenerateKeyPair, PairRepl
 
 use super::Session;
 use super::wrapping::plain;
-use crate::attributes::{KeyKind, attribute, rsa_parameters, template, ulong};
+use crate::attributes::{AttributeAssignment, KeyKind, attribute, rsa_parameters, template, ulong};
 use crate::error::Result;
 use crate::grammar::{PairCommand, SymmetricCommand};
 
@@ -20,7 +22,9 @@ pub(super) fn symmetric(session: &mut Session, command: &SymmetricCommand) -> Re
     };
     let mut attributes = template(kind, &args.label, args.session, &args.attributes);
     attributes.push(attribute(CKA_VALUE_LEN, ulong(args.key_length_bytes)));
+    let warnings = default_warnings(kind, &attributes, &args.attributes);
     let handle = session.generate(mechanism, attributes)?;
+    warnings.iter().for_each(|it| eprintln!("warning: {it}"));
     Ok(json!({ "key": session.show(handle)? }))
 }
 
@@ -43,11 +47,44 @@ pub(super) fn pair(session: &mut Session, command: &PairCommand) -> Result<Value
     public.extend(specific);
     let private =
         template(KeyKind::Private, &args.private_label, args.session, &args.private_attributes);
+    let warnings = default_warnings(KeyKind::Private, &private, &args.private_attributes);
     let pair = session.generate_pair(mechanism, public, private)?;
+    warnings.iter().for_each(|it| eprintln!("warning: {it}"));
     Ok(json!({
         "public_key": session.show(pair.public_handle)?,
         "private_key": session.show(pair.private_handle)?
     }))
+}
+
+/// What CloudHSM's defaults make of a key, unless its maker has chosen that. A script's output stays as CloudHSM's.
+fn default_warnings(
+    kind: KeyKind,
+    template: &[Attribute],
+    given: &[AttributeAssignment],
+) -> Vec<&'static str> {
+    let is_set =
+        |flags: &[u64]| template.iter().any(|it| flags.contains(&it.kind) && it.value == [1]);
+    let is_given = |flags: &[u64]| given.iter().any(|it| flags.contains(&it.0.kind));
+    let uses = [CKA_SIGN, CKA_ENCRYPT, CKA_DECRYPT, CKA_WRAP, CKA_UNWRAP, CKA_DERIVE];
+    let warnings = [
+        (
+            matches!(kind, KeyKind::Private) && !is_set(&uses),
+            "the private key can do nothing: it needs --private-attributes sign=true, or decrypt=true",
+        ),
+        (
+            matches!(kind, KeyKind::Aes) && !is_given(&uses),
+            "the key can't encrypt: it needs --attributes encrypt=true decrypt=true",
+        ),
+        (
+            !is_given(&[CKA_EXTRACTABLE]),
+            "its owner can export the key, unless it has extractable=false. `strongroom key create` has safe defaults",
+        ),
+    ];
+    let is_for_person = std::io::stderr().is_terminal();
+    warnings
+        .into_iter()
+        .filter_map(|(applies, text)| (applies && is_for_person).then_some(text))
+        .collect()
 }
 
 impl Session {

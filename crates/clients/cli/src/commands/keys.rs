@@ -51,7 +51,9 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> 
             set_attribute(session, filter, attributes::change(name, value)?)
         }
         KeyCommand::ListDeleted(args) => lifecycle::list(session, args),
-        KeyCommand::Undelete(args) => lifecycle::undelete(session, args),
+        KeyCommand::Undelete(args) => {
+            lifecycle::undelete(session, &args.key.filter, args.allow_duplicates)
+        }
         KeyCommand::Purge(args) => lifecycle::purge(session, args),
         KeyCommand::Transfer(args) => lifecycle::transfer(session, args),
         KeyCommand::Share { args, all_versions } => share(session, args, *all_versions),
@@ -69,7 +71,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> 
         KeyCommand::SetPolicy(args) => rules::set_policy(session, args),
         KeyCommand::Tag(args) => rules::tag(session, args),
         KeyCommand::Untag(args) => rules::untag(session, args),
-        KeyCommand::Rotate(args) => rules::rotate(session, args),
+        KeyCommand::Rotate(args) => rules::rotate(session, &args.filter),
         KeyCommand::SetRotation(args) => rules::set_rotation(session, args),
         KeyCommand::Replicate { .. } => {
             Err(usage!("replicate requires --source-cluster-id and --destination-cluster-id"))
@@ -276,7 +278,7 @@ impl Session {
     }
 
     /// The file of a key's public half.
-    fn public_pem(&mut self, handle: u64) -> Result<String> {
+    pub(super) fn public_pem(&mut self, handle: u64) -> Result<String> {
         let key = self.read_all(handle)?;
         let spki = public_part(&key)?.spki().ok_or(Error::UnexpectedReply("GetAttributes"))?;
         Ok(pem::encode("PUBLIC KEY", &spki))

@@ -18,7 +18,7 @@ use crate::error::{Error, Result, bail};
 use crate::filter::{FilterCriterion, KeyFilter};
 use crate::grammar::{
     Credentials, DeletedKeyArgs, DeletionPolicyCommand, ListDeletedArgs, TransferArgs,
-    UndeleteArgs, UndeleteUserArgs,
+    UndeleteUserArgs,
 };
 use crate::key::KeyAttributes;
 use crate::{attributes, times};
@@ -66,12 +66,16 @@ pub(super) fn list(session: &mut Session, args: &ListDeletedArgs) -> Result<Valu
     Ok(super::keys::page(shown, (start, args.max_items), keys.len()))
 }
 
-pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs) -> Result<Value> {
-    let names_version = KeyFilter::new(&args.key.filter)?
+pub(super) fn undelete(
+    session: &mut Session,
+    filter: &[FilterCriterion],
+    allow_duplicates: bool,
+) -> Result<Value> {
+    let names_version = KeyFilter::new(filter)?
         .search
         .iter()
         .any(|it| it.kind == CKA_STRONGROOM_VERSION && !it.value.is_empty());
-    let (mut keys, matched) = find_one(session, &args.key.filter, !names_version)?;
+    let (mut keys, matched) = find_one(session, filter, !names_version)?;
     // A renewed certificate must not come back beside its successor, unless it alone is asked for.
     keys.retain(|key| !key.is_superseded || matched == [key.id]);
     let ids = keys.iter().map(|key| key.id).collect();
@@ -80,7 +84,7 @@ pub(super) fn undelete(session: &mut Session, args: &UndeleteArgs) -> Result<Val
             "Later objects have the names of all that match: select one by its key-reference from `key list-deleted`"
         );
     }
-    session.undelete_keys(UndeleteKeys { ids, allow_duplicates: args.allow_duplicates })?;
+    session.undelete_keys(UndeleteKeys { ids, allow_duplicates })?;
     if let Some(half) = keys.iter().rfind(|key| key.class == CKO_PUBLIC_KEY) {
         WholeKey::of(session, half.handle).warn_if_newest_lacks_half();
     }

@@ -6,11 +6,13 @@
 //! - `requests`: `quorum request …`. `review` and `request_words` show what is signed, and `signing_key` signs it.
 //! - `keys`, `generate`, `import`, `wrapping`, `rules`, `attest`, `replicate`, `wallets`: `key …`.
 //! - `lifecycle`: deleted keys and users, and transfers. `rescue`: an admin's part of `strongroom backup rescue`.
+//! - `everyday`: the same calls for `strongroom key`, `sign` and the others.
 //! - `crypto`: `crypto …`. `files`: the input files of all commands.
 
 mod attest;
 mod cluster;
 mod crypto;
+pub(crate) mod everyday;
 pub(crate) mod files;
 mod generate;
 pub(crate) mod import;
@@ -93,15 +95,17 @@ impl Session {
         self.workload_role = role;
     }
 
-    /// Logs in with the configured token or key, if it applies and nobody is logged in.
-    fn login_workload(&mut self) -> Result<()> {
-        if let Some(role) = self.workload_role
-            && self.role.is_none()
-            && !self.has_explicit_login
-        {
-            let user = self.backend.login_workload(role)?;
-            self.role = Some(role_of(user.role)?);
-            self.name = user.name;
+    /// Logs in with the configured token or key, or else the remembered login, if nobody is logged in.
+    fn login_implicitly(&mut self) -> Result<()> {
+        if self.role.is_some() || self.has_explicit_login {
+            return Ok(());
+        }
+        let user = match self.workload_role {
+            Some(role) => self.backend.login_workload(role).map(|it| Some((it.name, it.role)))?,
+            None => self.backend.resume_remembered()?,
+        };
+        if let Some((name, role)) = user {
+            (self.name, self.role) = (name, Some(role_of(role)?));
         }
         Ok(())
     }
@@ -189,7 +193,7 @@ impl Session {
         prompt: &mut dyn PasswordPrompt,
     ) -> Result<Value> {
         if command.needs_login() {
-            self.login_workload()?;
+            self.login_implicitly()?;
         }
         if command.needs_login() && self.role.is_none() {
             bail!(
@@ -294,6 +298,13 @@ impl Call for &mut Session {
     type Error = Error;
 
     fn call(self, operation: Operation) -> Result<Option<Outcome>> {
+        // Below cluster level 5 the HSM does not know such a login from any other.
+        if operation.changes_credentials_of(&self.name) && self.backend.is_remembered() {
+            return Err(Error::Hsm {
+                ckr: cryptoki_sys::CKR_ACTION_PROHIBITED,
+                message: wire::REMEMBERED_LOGIN_REFUSAL.to_owned(),
+            });
+        }
         self.backend.call_with(operation, self.options.clone())
     }
 }

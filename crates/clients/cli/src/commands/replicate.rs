@@ -18,7 +18,7 @@ pub(crate) fn run(
     destination: &mut Session,
 ) -> Result<Value> {
     for session in [&mut *source, &mut *destination] {
-        session.login_workload()?;
+        session.login_implicitly()?;
         if session.user().is_none() {
             let cluster = session.cluster_id();
             bail!(

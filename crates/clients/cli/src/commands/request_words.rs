@@ -174,6 +174,16 @@ fn user_change(operation: &Operation) -> Option<String> {
     Some(match operation {
         Operation::CreateUser(it) => {
             let key = match (&it.key, &it.signing_key[..]) {
+                _ if !it.login_key.is_empty()
+                    && (it.key.is_some() || !it.signing_key.is_empty()) =>
+                {
+                    return None;
+                }
+                _ if !it.login_key.is_empty() => {
+                    let kms =
+                        if it.kms_access_hash.is_empty() { "" } else { ", and gets a new KMS key" };
+                    format!(", who logs in with the key {}{kms}", fingerprint(&it.login_key))
+                }
                 (Some(key), _) => format!(", with the MFA key {}", fingerprint(&key.public_key)),
                 (None, []) if it.role() == Role::Admin => {
                     ", who gets a vote with a signing key".to_owned()

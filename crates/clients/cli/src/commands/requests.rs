@@ -140,7 +140,7 @@ fn list(session: &mut Session) -> Result<Value> {
     }
 }
 
-fn find(session: &mut Session, id: u32) -> Result<RequestInfo> {
+pub(super) fn find(session: &mut Session, id: u32) -> Result<RequestInfo> {
     if id == 0 {
         bail!("Requests are numbered from 1: see `quorum request list`");
     }

@@ -15,7 +15,7 @@ use super::Session;
 use super::whole_key::{WholeKey, report_left_out};
 use crate::error::{Result, unless_deleted, usage};
 use crate::filter::FilterCriterion;
-use crate::grammar::{PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
+use crate::grammar::{PolicyArgs, RotationArgs, TagArgs, UntagArgs};
 use crate::times;
 
 pub(super) fn set_policy(session: &mut Session, args: &PolicyArgs) -> Result<Value> {
@@ -75,8 +75,8 @@ pub(super) fn set_rotation(session: &mut Session, args: &RotationArgs) -> Result
     Ok(json!({ "message": "Key rotation set successfully" }))
 }
 
-pub(super) fn rotate(session: &mut Session, args: &RotateArgs) -> Result<Value> {
-    let handle = session.find_one(&args.filter)?;
+pub(super) fn rotate(session: &mut Session, filter: &[FilterCriterion]) -> Result<Value> {
+    let handle = session.find_one(filter)?;
     let message = "Successfully rotated key";
     match session.rotate_key(RotateKey { handle })? {
         NewKey::Single(new) => {

@@ -42,6 +42,8 @@ pub(super) fn run(
                 password,
                 key: None,
                 signing_key,
+                login_key: Vec::new(),
+                kms_access_hash: Vec::new(),
             })?;
             Ok(shown)
         }

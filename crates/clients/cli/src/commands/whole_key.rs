@@ -46,6 +46,15 @@ impl WholeKey {
         }
     }
 
+    /// The key's public keys, the newest first.
+    pub(super) fn public_keys(&self) -> Vec<KeyPart> {
+        let mut keys = Vec::from_iter(
+            self.reply.parts.iter().filter(|it| it.class == CKO_PUBLIC_KEY).copied(),
+        );
+        keys.sort_by_key(|it| std::cmp::Reverse(it.version));
+        keys
+    }
+
     /// The other versions of the named object.
     pub(super) fn other_versions(&self) -> Vec<KeyPart> {
         let own = self.reply.parts.iter().find(|it| it.handle == self.handle);

@@ -85,9 +85,7 @@ impl ClientState {
                 Err(Error::Pending { id, message }) => (id, message),
                 result => return result,
             };
-            notify(&format!(
-                "{message}: waiting for `cloudhsm-cli quorum request approve {id} --sign-with KEY`"
-            ));
+            notify(&format!("{message}: waiting for `strongroom approve {id} --sign-with KEY`"));
             // If an HSM spends it and dies before it replies, the next one files a new request.
             request.intent.iter_mut().for_each(|intent| intent.id = Some(id));
             self.wait_for_decision(id, deadline)?;

@@ -20,7 +20,7 @@ impl Client {
     /// # Errors
     /// CKR_USER_ALREADY_LOGGED_IN, CKR_USER_ANOTHER_ALREADY_LOGGED_IN, or as [`Client::call`].
     pub fn login(&self, user: &str, role: Role, password: &[u8]) -> Result<(), Error> {
-        self.prove(user, role, password, |_| Ok(None))
+        self.prove((user, role, password), false, |_| Ok(None))
     }
 
     /// As [`Client::login`] for a crypto user, by a PIN: `user:password` in personality `cloudhsm`, else
@@ -54,25 +54,34 @@ impl Client {
         password: &[u8],
         sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
     ) -> Result<(), E> {
-        self.prove(user, role, password, |key| {
-            let challenge = message::MfaChallenge {
-                user: user.to_owned(),
-                client_public_key: key.public_key(),
-                is_for_unlock: false,
-            };
-            let approval_data = self.session(0).mfa_challenge(challenge)?.approval_data;
-            let signature = sign(&approval_data)?;
-            Ok(Some(message::MfaProof { approval_data, signature }))
+        self.prove((user, role, password), false, |key| {
+            self.second_factor(user, key, sign).map(Some)
         })
     }
 
-    fn prove<E: From<Error>>(
+    pub(super) fn second_factor<E: From<Error>>(
         &self,
         user: &str,
-        role: Role,
-        password: &[u8],
+        key: &LoginSigningKey,
+        sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
+    ) -> Result<message::MfaProof, E> {
+        let challenge = message::MfaChallenge {
+            user: user.to_owned(),
+            client_public_key: key.public_key(),
+            is_for_unlock: false,
+        };
+        let approval_data = self.session(0).mfa_challenge(challenge)?.approval_data;
+        let signature = sign(&approval_data)?;
+        Ok(message::MfaProof { approval_data, signature })
+    }
+
+    pub(super) fn prove<E: From<Error>>(
+        &self,
+        (user, role, password): (&str, Role, &[u8]),
+        is_remembered: bool,
         factor: impl FnOnce(&LoginSigningKey) -> Result<Option<message::MfaProof>, E>,
     ) -> Result<(), E> {
+        self.leave_remembered_login();
         pin::check_possible(self.info().personality, password)?;
         let inner = &*self.0;
         let _guard = lock(&inner.login_lock);
@@ -87,12 +96,13 @@ impl Client {
                 client_public_key: key.public_key(),
                 mfa: factor.clone(),
                 only_in_touch,
+                is_remembered,
             };
             self.session(0).call_as::<LoginReply>(Operation::Login(login))
         };
         // A login from a cut-off HSM works only on that HSM, so accept one only as a last resort.
         let reply = match prove(true) {
-            Err(Error::Hsm { status: CKR_DEVICE_ERROR, .. }) => prove(false)?,
+            Err(Error::Hsm { status: CKR_DEVICE_ERROR, .. }) if !is_remembered => prove(false)?,
             reply => reply?,
         };
         Ok(inner.adopt_login(Login::new(role, reply.ticket, key))?)
@@ -152,6 +162,7 @@ impl Client {
     /// # Errors
     /// CKR_USER_NOT_LOGGED_IN, or as [`Client::call`].
     pub fn logout(&self) -> Result<(), Error> {
+        self.exclude_remembered_login();
         let inner = &*self.0;
         let _guard = lock(&inner.login_lock);
         if inner.logins.role().is_none() {

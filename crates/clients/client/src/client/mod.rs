@@ -23,6 +23,7 @@ mod login;
 mod pending;
 #[cfg(unix)]
 mod pipeline;
+mod remembered;
 mod session;
 mod workload;
 
@@ -43,7 +44,10 @@ pub use self::approval::{APPROVAL_LOG_TARGET, MessageCopy};
 pub use self::last_use::{KeyActivity, LastUseReader};
 #[cfg(unix)]
 pub use self::pipeline::{Pipeline, PipelineReply};
-pub use self::{key_value::key_value, login::StoredPin, session::Session, workload::WorkloadUser};
+pub use self::{
+    key_value::key_value, login::StoredPin, remembered::RememberedLogin, session::Session,
+    workload::WorkloadUser,
+};
 use crate::{
     Config, Error,
     config::personality_name,
@@ -160,6 +164,7 @@ pub(crate) struct ClientState {
     info: Mutex<Option<HsmIdentity>>,
     /// One login or logout at a time.
     login_lock: Mutex<()>,
+    remembered_use: Mutex<remembered::RememberedUse>,
     /// One [`Client::ensure_login`] at a time. Taken before the lock above.
     pub(crate) relogin_lock: Mutex<()>,
     /// Lets one thread repeat a login by token or key. Taken after the locks above.
@@ -222,6 +227,7 @@ impl Client {
             pool: ConnectionPool::new(),
             info: Mutex::new(None),
             login_lock: Mutex::new(()),
+            remembered_use: Mutex::default(),
             relogin_lock: Mutex::new(()),
             repeat_lock: Mutex::new(()),
             renewal: Mutex::default(),

@@ -181,6 +181,12 @@ impl ConfigDocument {
         self.cluster().insert("hsm_ca".into(), pem.into());
     }
 
+    /// The private key with which programs log in. A relative path starts at the document's directory.
+    pub fn set_login_key_file(&mut self, path: &Path) {
+        self.cluster().remove("login_token_file");
+        self.cluster().insert("login_key_file".into(), path.to_string_lossy().into());
+    }
+
     /// This client's certificate and private key, for mTLS (`--client-cert-hsm-tls-file`,
     /// `--client-key-hsm-tls-file`).
     pub fn set_client_certificate(&mut self, certificate: &Path, key: &Path) {

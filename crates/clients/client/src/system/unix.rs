@@ -37,6 +37,39 @@ pub(crate) fn create_own_dir(dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
+/// The user's private directory in memory, which ends with the machine's run.
+pub(crate) fn runtime_dir(creates: bool) -> io::Result<PathBuf> {
+    if is_setuid() {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
+    let user = rustix::process::geteuid().as_raw();
+    let base = env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
+    let base =
+        base.filter(|it| it.is_absolute() && fs::metadata(it).is_ok_and(|it| it.uid() == user));
+    let dir = base.map_or_else(
+        || format!("/dev/shm/strongroom-{user}").into(),
+        |it| it.join("strongroom-logins"),
+    );
+    if creates {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+    }
+    let found = fs::symlink_metadata(&dir)?;
+    if !found.is_dir() || found.uid() != user || found.mode() & 0o077 != 0 {
+        return Err(io::Error::other(format!(
+            "{} is not a private directory of yours",
+            dir.display()
+        )));
+    }
+    Ok(dir)
+}
+
+/// Options for a file that only its owner may read.
+pub(crate) fn new_private_file() -> fs::OpenOptions {
+    let mut options = fs::OpenOptions::new();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    options
+}
+
 /// Whether the process runs with more rights than its caller (set-user-ID).
 pub(crate) fn is_setuid() -> bool {
     use rustix::process::{getegid, geteuid, getgid, getuid};

@@ -24,6 +24,18 @@ pub(crate) fn state_home() -> Option<PathBuf> {
     homes().1
 }
 
+/// Windows has no folder in memory, so no login is remembered.
+pub(crate) fn runtime_dir(_creates: bool) -> io::Result<PathBuf> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Options for a file under the access list of its folder.
+pub(crate) fn new_private_file() -> fs::OpenOptions {
+    let mut options = fs::OpenOptions::new();
+    options.write(true).create(true).truncate(true);
+    options
+}
+
 /// Creates a folder and its parents, under the access list of the user's profile.
 pub(crate) fn create_own_dir(dir: &Path) -> io::Result<()> {
     fs::create_dir_all(dir)

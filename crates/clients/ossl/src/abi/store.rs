@@ -139,11 +139,12 @@ unsafe extern "C" fn load(
     })
 }
 
-/// Logs in with the URI's PIN, else CLOUDHSM_PIN, else a prompt. A configured token or key replaces all three.
+/// Logs in with the URI's PIN, else CLOUDHSM_PIN, else a remembered login, else a prompt. A configured token or key
+/// replaces them all.
 fn log_in(uri: &Uri, ask: impl FnOnce() -> Option<Zeroizing<Vec<u8>>>) -> Result<()> {
     match &uri.pin {
         Some(pin) => hsm::log_in_with(pin),
-        None if hsm::has_credential() => Ok(()),
+        None if hsm::has_credential() || hsm::resume_remembered_login() => Ok(()),
         None => ask().map_or(Ok(()), |pin| hsm::log_in_with(&pin)),
     }
 }

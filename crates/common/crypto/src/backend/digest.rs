@@ -466,6 +466,33 @@ pub(crate) fn shake256(data: &[u8], length: usize) -> SecretBytes {
     keccak(unsafe { sys::EVP_shake256() }, &[data], length)
 }
 
+/// SHAKE256 of data that comes in parts.
+pub(crate) struct Shake256(OwnedPointer<sys::EVP_MD_CTX>);
+
+impl Shake256 {
+    pub(crate) fn new() -> Self {
+        // SAFETY: a fresh context is ours, and is initialised with a static description.
+        unsafe {
+            let context =
+                OwnedPointer::new(sys::EVP_MD_CTX_new()).expect("hashing failed: out of memory");
+            must(sys::EVP_DigestInit_ex(context.as_ptr(), sys::EVP_shake256(), ptr::null_mut()));
+            Self(context)
+        }
+    }
+
+    pub(crate) fn update(&mut self, part: &[u8]) {
+        // SAFETY: the context is initialised, and the part is read by its length.
+        must(unsafe { sys::EVP_DigestUpdate(self.0.as_ptr(), part.as_ptr().cast(), part.len()) });
+    }
+
+    pub(crate) fn finish(self, length: usize) -> Vec<u8> {
+        let mut out = vec![0; length];
+        // SAFETY: the context is initialised, and the output has the length that is passed.
+        must(unsafe { sys::EVP_DigestFinalXOF(self.0.as_ptr(), out.as_mut_ptr(), length) });
+        out
+    }
+}
+
 /// `length` is the hash's own, or any if it is extendable.
 fn keccak(description: *const sys::EVP_MD, parts: &[&[u8]], length: usize) -> SecretBytes {
     let mut out = SecretBytes::zeroed(length);

@@ -31,6 +31,8 @@ pub const FORGOTTEN_RANGES_MAX: usize = 256;
 /// How long a client is remembered after its last change, in milliseconds of applied time. No client retries
 /// longer.
 pub const CLIENT_MEMORY_MS_MIN: u64 = 60_000;
+/// How long the login of `strongroom login` lasts.
+pub const REMEMBERED_LOGIN_SECONDS: u64 = 8 * 3600;
 /// The owner's settings: credentials, the kit's holders, and the servers' certificates.
 pub const OWNERSHIP_BYTES_MAX: usize = 64 * 1024;
 /// A cluster's identifier, in characters.

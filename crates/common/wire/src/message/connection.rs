@@ -101,6 +101,10 @@ pub struct Login {
     /// Refuse rather than begin a login that only this HSM knows, if it is cut off: another may be in touch.
     #[prost(bool, tag = "650")]
     pub only_in_touch: bool,
+    /// The client will keep the login in a file. From cluster level 5 on it then expires, and changes no credential of
+    /// its user.
+    #[prost(bool, tag = "651")]
+    pub is_remembered: bool,
 }
 
 /// Answer to [`Login`].

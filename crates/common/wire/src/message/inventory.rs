@@ -27,7 +27,8 @@ pub struct Caller {
     pub is_dry_run: bool,
 }
 
-/// Lists the token keys of all users that match every filter. It needs an admin or an auditor.
+/// Lists the token keys of all users that match every filter. It needs an admin or an auditor, or the crypto user
+/// that `user` names.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListKeys {
     /// Only those with a higher handle, or for deleted keys a higher id.

@@ -147,7 +147,7 @@ operations! {
     MfaChallenge: "", ANYONE, 0, Read, Unguarded, FULL_LOG;
     WorkloadLogin: "", ANYONE, 0, Read, Unguarded, FULL_LOG;
     RenewLogin: "", LOGGED_IN, 0, Read, Unguarded, FULL_LOG;
-    ChildTicket: "", NOT_AUDITOR, 0, Read, Unguarded, NORMAL;
+    ChildTicket: "", ANYONE, 0, Read, Unguarded, NORMAL;
     AssumeKmsRole: "", USER, 0, Read, Unguarded, NORMAL;
     Logout: "", ANYONE, 0, Read, Unguarded, ALWAYS;
     CloseSession: "", ANYONE, 0, Read, Unguarded, ALWAYS;
@@ -264,7 +264,7 @@ operations! {
     // Audit.
     AuditStatus: "", AUDIT, 0, Read, Unguarded, FULL_LOG;
     ReadAudit: "", AUDIT, 0, Read, Unguarded, FULL_LOG;
-    ListKeys: "", AUDIT, 0, Read, Unguarded, FULL_LOG;
+    ListKeys: "", LOGGED_IN, 0, Read, Unguarded, FULL_LOG;
     LastUses: "", LOGGED_IN, 0, Read, Unguarded, FULL_LOG;
     PruneAudit: "prune-audit", ADMIN, 0, LocalChange, Admins(Cluster), FULL_LOG;
     SetAuditPolicy: "set-audit-policy", ADMIN, 0, Change, Admins(Cluster), NORMAL;

@@ -2,7 +2,37 @@
 
 use prost::Message;
 
-use super::{Role, SignerKey, secret_messages};
+use super::{Operation, Role, SignerKey, secret_messages};
+use crate::limits::USER_NAME_CHARS_MAX;
+
+/// "User name: ≤ 31 characters, only special character `_`" (CloudHSM's quotas).
+///
+/// # Errors
+/// The rule, in words.
+pub fn check_user_name(name: &str) -> Result<(), String> {
+    let is_valid = (1..=USER_NAME_CHARS_MAX).contains(&name.len())
+        && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
+    is_valid.then_some(()).ok_or_else(|| {
+        format!("the user name must be 1 to {USER_NAME_CHARS_MAX} letters, digits or underscores")
+    })
+}
+
+/// Why a remembered login is refused an operation that changes its user's credentials.
+pub const REMEMBERED_LOGIN_REFUSAL: &str = "a remembered login can't change its user's password, MFA or signing key: use `login` in \
+    `cloudhsm-cli interactive`, or set CLOUDHSM_ROLE and CLOUDHSM_PIN";
+
+impl Operation {
+    /// Whether it changes the password, MFA or signing key of the user who sends it.
+    #[must_use]
+    pub fn changes_credentials_of(&self, sender: &str) -> bool {
+        match self {
+            Self::ChangePassword(it) => it.user.eq_ignore_ascii_case(sender),
+            Self::RotatePassword(it) => it.user.eq_ignore_ascii_case(sender),
+            Self::ChangeMfa(_) | Self::RegisterQuorumKey(_) => true,
+            _ => false,
+        }
+    }
+}
 
 /// Asks for the HSM's description.
 #[derive(PartialEq, Message)]
@@ -100,6 +130,13 @@ pub struct CreateUser {
     /// In place of `key`: the user's key for approvals, SubjectPublicKeyInfo, DER. It needs cluster level 5.
     #[prost(bytes = "vec", tag = "5")]
     pub signing_key: Vec<u8>,
+    /// In place of `password`: the key with which an application logs in, SubjectPublicKeyInfo, DER. It needs cluster
+    /// level 5.
+    #[prost(bytes = "vec", tag = "16")]
+    pub login_key: Vec<u8>,
+    /// With `login_key`: SHA-256 of `ID:SECRET`, for an access key with which the application gets one KMS key.
+    #[prost(bytes = "vec", tag = "17")]
+    pub kms_access_hash: Vec<u8>,
 }
 
 /// Remove a user.

@@ -240,6 +240,9 @@ pub struct BindingInfo {
     /// The `sub` claim, if `subject` ends in `*`. Only in the answer to [`AssumeKmsRole`].
     #[prost(string, tag = "11")]
     pub token_subject: String,
+    /// As in [`CreateUser`](super::CreateUser). The KMS gateways' user sees all bindings that have one.
+    #[prost(bytes = "vec", tag = "12")]
+    pub kms_access_hash: Vec<u8>,
 }
 
 /// Whether a login must present its token or key again, with [`RenewLogin`].

@@ -18,6 +18,14 @@ use crate::doctor::report::{DoctorReport, Finding, ONE_HSM};
 const TIMEOUT: Duration = Duration::from_secs(5);
 const CKA_CLASS: u64 = 0;
 const CKA_LABEL: u64 = 3;
+const CKA_ENCRYPT: u64 = 0x104;
+const CKA_DECRYPT: u64 = 0x105;
+const CKA_WRAP: u64 = 0x106;
+const CKA_UNWRAP: u64 = 0x107;
+const CKA_SIGN: u64 = 0x108;
+const CKA_VERIFY: u64 = 0x10a;
+const CKA_DERIVE: u64 = 0x10c;
+const CKA_DECAPSULATE: u64 = 0x634;
 const KEY_CLASSES: [u64; 2] = [3, 4];
 
 /// Logs in as `cloudhsm-cli` does and looks for keys. Returns the HSMs that the cluster names to its clients.
@@ -71,6 +79,13 @@ fn log_in(
     let (user, role, password) = match request.login.clone() {
         Ok(Some(login)) => login,
         Ok(None) => {
+            if let Some(login) =
+                client.remembered_login().filter(|it| client.resume_remembered(it).is_ok())
+            {
+                report
+                    .add(Finding::good("login", format!("{}, by `strongroom login`", login.user)));
+                return available(client, info, Some((&login.user, login.role())), label, report);
+            }
             report.add(Finding::warning("login", "not tried: CLOUDHSM_PIN is not set", remedy));
             return available(client, info, None, label, report);
         }
@@ -172,7 +187,7 @@ fn available(
         ));
     }
     let keys = match who {
-        Some((_, Role::CryptoUser)) => match count(client, label) {
+        Some((_, Role::CryptoUser)) => match count(client, label, None) {
             Ok(keys) => Some(keys),
             Err(e) => {
                 return report.add(Finding::failed(PART, e.to_string(), "see the checks above"));
@@ -188,19 +203,39 @@ fn available(
             "`cloudhsm-cli key list` shows your keys. To use another user's key, ask for: \
              `cloudhsm-cli key share`",
         ),
+        (Some(_), Some(label)) if is_useless(client, label) => Finding::warning(
+            PART,
+            format!("the key {label} can do nothing: sign, decrypt, unwrap and derive are all false"),
+            "set one with `cloudhsm-cli key set-attribute --name sign --value true`, or make a key with `strongroom key create`",
+        ),
         _ if hsms == 1 => Finding::warning(PART, ONE_HSM, Procedure::AddHsms),
         (Some(keys), _) => Finding::good(PART, format!("{keys} keys of {user}, on {hsms} HSMs")),
         (None, _) => Finding::good(PART, format!("{hsms} HSMs")),
     });
 }
 
-/// Counts the user's keys, optionally by label, up to one page.
-fn count(client: &Client, label: Option<&str>) -> Result<usize, Error> {
+/// Whether no key with this label has a use.
+fn is_useless(client: &Client, label: &str) -> bool {
+    let uses = [
+        CKA_SIGN,
+        CKA_VERIFY,
+        CKA_ENCRYPT,
+        CKA_DECRYPT,
+        CKA_WRAP,
+        CKA_UNWRAP,
+        CKA_DERIVE,
+        CKA_DECAPSULATE,
+    ];
+    uses.into_iter().all(|flag| matches!(count(client, Some(label), Some(flag)), Ok(0)))
+}
+
+/// Counts the user's keys, optionally by label and by an attribute that is true, up to one page.
+fn count(client: &Client, label: Option<&str>, flag: Option<u64>) -> Result<usize, Error> {
     let mut keys = 0;
     for class in KEY_CLASSES {
         let class = (CKA_CLASS, class.to_le_bytes().to_vec());
         let label = label.map(|label| (CKA_LABEL, label.as_bytes().to_vec()));
-        let attributes = std::iter::once(class).chain(label);
+        let attributes = std::iter::once(class).chain(label).chain(flag.map(|it| (it, vec![1])));
         let attributes = attributes.map(|(kind, value)| Attribute { kind, value });
         let find = FindObjects {
             template: Some(Template { attributes: attributes.collect() }),

@@ -1,4 +1,4 @@
-//! Lists all users' keys for an admin or an auditor, a page at a time.
+//! Lists all users' keys for an admin or an auditor, or a crypto user's own, a page at a time.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use strongroom_audit::inventory::KeyEntry;
 use strongroom_vault::clock::ClusterTime;
 use strongroom_vault::rules::Rules;
 use strongroom_vault::user_records::{HolderKind, UserRecord};
-use strongroom_vault::{Action, Handle, KeyPermissions, Object, Principal, State, UserId};
+use strongroom_vault::{Action, Handle, KeyPermissions, Object, Principal, Role, State, UserId};
 use strongroom_wire::limits::{FIND_HANDLES_MAX, FOUND_BYTES_ENOUGH};
 use strongroom_wire::message::{KeysReply, ListKeys, ListedKey, Outcome};
 
@@ -159,7 +159,12 @@ struct FoundKey {
 
 impl Connection {
     pub(crate) fn list_keys(&mut self, request: &ListKeys) -> Result<Outcome, Error> {
-        self.may(&Action::ReadAudit)?;
+        let own =
+            self.login().and(self.claim).filter(|it| it.role == Role::CryptoUser).map(|it| it.user);
+        // Its filter leaves a crypto user the keys that it owns or shares.
+        if own.is_none() || own != Some(self.id_of(&request.user)) {
+            self.may(&Action::ReadAudit)?;
+        }
         self.read_barrier()?;
         let user = match request.user.as_str() {
             "" => None,

@@ -184,7 +184,15 @@ impl PartitionLogins {
         }
         let PartitionLogin { user, epoch, client_key, verified } =
             self.login(id).ok_or_else(Refusal::login_ended)?;
-        let login = strongroom_vault::Login { id, user, epoch, client_key, seen_ms: 0, verified };
+        let login = strongroom_vault::Login {
+            id,
+            user,
+            epoch,
+            client_key,
+            seen_ms: 0,
+            verified,
+            expires_ms: 0,
+        };
         let user = state.user_of_login(&login).ok_or_else(Refusal::login_ended)?;
         Ok(Principal::User { login: id, user: user.id, role: user.role })
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use cryptoki_sys::*;
 use strongroom_audit::records::{ChangeRecord, LOGIN_ADDRESS};
-use strongroom_vault::level::HAS_AUDITORS;
+use strongroom_vault::level::{HAS_AUDITORS, HAS_REMEMBERED_LOGINS};
 use strongroom_vault::{Actor, Command, LoginId, Outcome, Phase, Role, State, User, UserId};
 use strongroom_wire::limits;
 use strongroom_wire::message::{self, ChildTicket, Login, LoginReply, MfaProof};
@@ -52,12 +52,15 @@ impl Connection {
         let (ProvenUser { user, epoch }, _permit) =
             match self.check_password(&engine, &login.user, role, &login.password, proof) {
                 // Applications start then, too.
-                Err(Error::CutOff(_)) if !login.only_in_touch => {
+                Err(Error::CutOff(_)) if !login.only_in_touch && !login.is_remembered => {
                     return self.log_in_while_cut_off(login, role, public_key);
                 }
                 proven => proven?,
             };
-        let open = Command::OpenLogin { user: user.id, epoch, client_key: public_key };
+        let is_remembered =
+            login.is_remembered && self.read_state(State::level) >= HAS_REMEMBERED_LOGINS;
+        let open =
+            Command::OpenLogin { user: user.id, epoch, client_key: public_key, is_remembered };
         match self.step(Actor::Anonymous, open) {
             Ok(Outcome::LoginOpened(id)) => self.give_ticket(id, &user, public_key),
             Ok(_) => Err(Error::Bug("login")),

@@ -7,6 +7,7 @@ pub(crate) mod password;
 pub(crate) mod password_cache;
 pub(crate) mod quorum;
 mod refunds;
+mod remembered_logins;
 pub(crate) mod ticket;
 pub(crate) mod token;
 mod unlock;

@@ -2,8 +2,9 @@
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::{MECHANISMS, SOFTHSM2_MECHANISMS};
-use strongroom_vault::level::HAS_DUAL_CONTROL;
+use strongroom_vault::level::{HAS_DUAL_CONTROL, HAS_REMEMBERED_LOGINS};
 use strongroom_vault::quorum::SignerChange;
+use strongroom_vault::trust::ApplicationKeys;
 use strongroom_vault::{
     Action, Actor, Command, LEVEL, Outcome, PasswordVerifier, Personality, Role, State, UserId,
 };
@@ -18,6 +19,7 @@ use crate::auth::password;
 use crate::auth::quorum::signer_key;
 use crate::connection::Connection;
 use crate::error::{Error, bail};
+use crate::workload::management::check_login_key;
 
 impl Connection {
     /// The first admin's password makes the cluster active.
@@ -42,7 +44,19 @@ impl Connection {
         }
         check_name(&request.user)?;
         self.may(&Action::ManageUsers)?;
-        let verifier = self.new_verifier(&request.password)?;
+        let (login_key, kms_access_hash) =
+            (request.login_key.clone(), request.kms_access_hash.clone());
+        let application = Some(Box::new(ApplicationKeys { login_key, kms_access_hash }))
+            .filter(|it| **it != ApplicationKeys::default());
+        let verifier = match &application {
+            Some(keys) => {
+                self.require_level(HAS_REMEMBERED_LOGINS)?;
+                check_login_key(&keys.login_key)?;
+                // The same entry disables it.
+                self.new_verifier(strongroom_files::hex(&crate::random::<16>()?).as_bytes())?
+            }
+            None => self.new_verifier(&request.password)?,
+        };
         let name = request.user.to_ascii_lowercase();
         let factor = request.key.take().map(signer_key);
         let signing_key =
@@ -50,7 +64,14 @@ impl Connection {
         if signing_key.is_some() {
             self.require_level(HAS_DUAL_CONTROL)?;
         }
-        self.change(Command::CreateUser { name, role, verifier, factor, signing_key })?;
+        self.change(Command::CreateUser {
+            name,
+            role,
+            verifier,
+            factor,
+            signing_key,
+            application,
+        })?;
         Ok(())
     }
 
@@ -109,7 +130,12 @@ impl Connection {
         }
         // Proving the old password amounts to a login, so make the change under one. Nobody has its ticket or key.
         let client_key: [u8; 32] = crate::random()?;
-        let open = Command::OpenLogin { user: user.id, epoch: user.epoch, client_key };
+        let open = Command::OpenLogin {
+            user: user.id,
+            epoch: user.epoch,
+            client_key,
+            is_remembered: false,
+        };
         let Outcome::LoginOpened(login) = self.step(Actor::Anonymous, open)? else {
             return Err(Error::Bug("login"));
         };
@@ -254,17 +280,8 @@ impl Connection {
     }
 }
 
-/// "User name: ≤ 31 characters, only special character `_`" (CloudHSM's quotas).
 pub(crate) fn check_name(name: &str) -> Result<(), Error> {
-    let good = (1..=limits::USER_NAME_CHARS_MAX).contains(&name.len())
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    if !good {
-        bail!(
-            "the user name must be 1 to {} letters, digits or underscores",
-            limits::USER_NAME_CHARS_MAX
-        );
-    }
-    Ok(())
+    message::check_user_name(name).map_err(Error::arguments)
 }
 
 pub(crate) fn user_name(state: &State, id: UserId) -> Option<String> {

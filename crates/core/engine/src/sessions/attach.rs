@@ -137,6 +137,7 @@ impl Connection {
         }
         self.claim = claim;
         self.age_limit = self.read_age_limit();
+        self.login_expires_ms = self.read_login_expiry();
         self.client = Some(self.engine.clients.attach(client));
         Ok(())
     }

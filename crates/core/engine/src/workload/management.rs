@@ -4,7 +4,7 @@ use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD};
 use strongroom_files::pem;
 use strongroom_pki::{Certificate, check_key, is_compressed, verify_message};
 use strongroom_vault::level::{HAS_SUBJECT_PATTERNS, HAS_WORKLOAD_LOGINS};
-use strongroom_vault::trust::{LoginBinding, TokenIssuer, TrustChange, UserCap};
+use strongroom_vault::trust::{GATEWAY_USERS, LoginBinding, TokenIssuer, TrustChange, UserCap};
 use strongroom_vault::{Action, Command, NodeId, Role, State, UserId, subject_pattern};
 use strongroom_wire::message::{
     AddBinding, BindingInfo, DisablePassword, EnrolGatewayKey, IssuerInfo, LoginTrustReply,
@@ -33,8 +33,15 @@ impl Connection {
                 skipped_keys: issuer.skipped_keys.clone(),
                 fetch_error: engine.key_fetches.error(issuer).unwrap_or_default(),
             });
-            let bindings =
-                state.bindings().filter(|it| sees_all || who.user() == Some(UserId(it.user)));
+            let is_kms_gateway = who
+                .user()
+                .and_then(|it| state.user(it))
+                .is_some_and(|it| it.name == GATEWAY_USERS[0]);
+            let bindings = state.bindings().filter(|it| {
+                sees_all
+                    || who.user() == Some(UserId(it.user))
+                    || (is_kms_gateway && !it.kms_access_hash.is_empty())
+            });
             let bindings = bindings.map(|binding| binding_info(state, binding)).collect();
             Ok(Outcome::LoginTrust(LoginTrustReply { issuers: issuers.collect(), bindings }))
         })
@@ -103,6 +110,7 @@ impl Connection {
             max_age_seconds,
             kms_role,
             node: 0,
+            kms_access_hash: Vec::new(),
         };
         if !self.already_done()? {
             self.change_trust(TrustChange::AddBinding(binding.clone()))?;
@@ -194,12 +202,13 @@ pub(crate) fn binding_info(state: &State, binding: &LoginBinding) -> BindingInfo
         subject: binding.display_subject(),
         max_age_seconds: binding.max_age_seconds,
         kms_role: binding.kms_role.clone(),
+        kms_access_hash: binding.kms_access_hash.clone(),
         hsm_id: state.member(NodeId(binding.node)).map(|it| it.hsm_id.clone()).unwrap_or_default(),
         ..BindingInfo::default()
     }
 }
 
-fn check_login_key(info: &[u8]) -> Result<(), Error> {
+pub(crate) fn check_login_key(info: &[u8]) -> Result<(), Error> {
     if ed25519_key(info).is_none() && check_key(info).is_err() {
         bail!(
             "the key must be Ed25519, ECDSA on P-256, P-384 or P-521, or RSA of 2048 to 8192 bits"

@@ -24,7 +24,7 @@ fn ask(client: &Client, key: &Ed25519KeyPair) -> Operation {
     Operation::ChildTicket(ChildTicket { public_key, endorsement: endorsement.as_ref().to_vec() })
 }
 
-fn child_of(parent: &Client, hsm: &Hsm, number: u8) -> Client {
+pub(crate) fn child_of(parent: &Client, hsm: &Hsm, number: u8) -> Client {
     let (mut child, key) = (parent.another(hsm), Ed25519KeyPair::generate().unwrap());
     child.id = [number; 16];
     child.attach().unwrap();

@@ -376,6 +376,7 @@ fn login_attaches_its_connection_only_if_asked_and_right() {
             client_public_key: vec![number; 32],
             mfa: None,
             only_in_touch: false,
+            is_remembered: false,
         };
         client.attach_as = attach_as.to_vec();
         assert_eq!(client.send(0, Operation::Login(login)).attached, is_attached);

@@ -30,6 +30,7 @@ mod password_rotation;
 mod permissions;
 mod quorum;
 mod remask;
+mod remembered_logins;
 mod replicate;
 mod requests;
 mod restored;

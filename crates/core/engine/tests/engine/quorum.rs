@@ -200,6 +200,7 @@ pub(crate) fn log_in_signed(
         client_public_key: client_public_key.to_vec(),
         mfa: Some(MfaProof { approval_data, signature }),
         only_in_touch: false,
+        is_remembered: false,
     };
     client.call(Operation::Login(login)).map(drop).map_err(|refused| refused.status)
 }

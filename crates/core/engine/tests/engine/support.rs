@@ -324,12 +324,16 @@ impl Client {
         role: Role,
         password: &[u8],
     ) -> Result<(), Refused> {
-        // Clients have one for each login.
-        self.key = Ed25519KeyPair::generate().unwrap();
         let mut login = Login::default();
         login.user = user.to_owned();
         login.role = role.into();
         login.password = password.to_vec();
+        self.send_login(login)
+    }
+
+    pub(crate) fn send_login(&mut self, mut login: Login) -> Result<(), Refused> {
+        // Clients have one for each login.
+        self.key = Ed25519KeyPair::generate().unwrap();
         login.client_public_key = self.key.public_key().as_ref().to_vec();
         match self.call(Operation::Login(login))? {
             Some(Outcome::Login(reply)) => self.ticket = reply.ticket,

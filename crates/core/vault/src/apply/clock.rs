@@ -95,7 +95,8 @@ impl State {
                 time_ms: if it.time_ms > now_ms { 0 } else { it.time_ms },
                 ..it
             });
-            self.put_login(Login { seen_ms: now_ms, verified, ..login });
+            let expires_ms = login.expires_ms.min(now_ms.max(1));
+            self.put_login(Login { seen_ms: now_ms, verified, expires_ms, ..login });
         }
         for (client, record) in self.replies.set_time_back(now_ms) {
             self.changes.put(RecordKey::Client(client), codec::encode_client(&record));

@@ -254,7 +254,12 @@ mod tests {
         assert!(vault.state.user_by_name("user").is_none());
         vault.check();
         // The SO's earlier epoch is now invalid.
-        let stale = Command::OpenLogin { user: ADMIN, epoch: so_epoch, client_key: [7; 32] };
+        let stale = Command::OpenLogin {
+            user: ADMIN,
+            epoch: so_epoch,
+            client_key: [7; 32],
+            is_remembered: false,
+        };
         assert!(vault.apply(Actor::Anonymous, stale).is_err());
         let so = vault.login("so", Role::Admin);
         vault.must(so, Command::InitPin { verifier: verifier("user") });

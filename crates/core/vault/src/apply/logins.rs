@@ -3,8 +3,8 @@
 use cryptoki_sys::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED, CKR_USER_PIN_NOT_INITIALIZED};
 
 use super::Reply;
-use crate::level::{ADOPTS_LOGINS_ONCE, CHARGES_ARE_SETTLED};
-use crate::limits::{LOGINS_MAX, SEEN_LOGINS_MAX};
+use crate::level::{ADOPTS_LOGINS_ONCE, CHARGES_ARE_SETTLED, HAS_REMEMBERED_LOGINS};
+use crate::limits::{LOGINS_MAX, REMEMBERED_LOGIN_SECONDS, SEEN_LOGINS_MAX};
 use crate::refusal::failed;
 use crate::{
     Action, LogIndex, Login, LoginCharge, LoginId, Outcome, Personality, Principal, Refusal, Role,
@@ -71,8 +71,12 @@ impl State {
         user: UserId,
         epoch: u64,
         client_key: [u8; 32],
+        is_remembered: bool,
     ) -> Reply {
         self.authorise(who, &Action::LogIn)?;
+        if is_remembered {
+            self.require_level(HAS_REMEMBERED_LOGINS)?;
+        }
         // Each login has its own client key. A retry, perhaps through another HSM, must not leave a second login that
         // nobody ends.
         let asked = (user, epoch, client_key);
@@ -88,7 +92,8 @@ impl State {
         self.accept_password(user, epoch)?;
         let id = LoginId::from(self.progress.applied);
         let seen_ms = self.progress.time_ms;
-        self.put_login(Login { id, user, epoch, client_key, seen_ms, verified: None });
+        let expires_ms = if is_remembered { seen_ms + REMEMBERED_LOGIN_SECONDS * 1000 } else { 0 };
+        self.put_login(Login { id, user, epoch, client_key, seen_ms, verified: None, expires_ms });
         Ok(Outcome::LoginOpened(id))
     }
 
@@ -129,7 +134,15 @@ impl State {
             self.user_with_password(user, epoch)?;
         }
         let seen_ms = self.progress.time_ms;
-        self.put_login(Login { id, user, epoch, client_key, seen_ms, verified: None });
+        self.put_login(Login {
+            id,
+            user,
+            epoch,
+            client_key,
+            seen_ms,
+            verified: None,
+            expires_ms: 0,
+        });
         Ok(Outcome::Done)
     }
 
@@ -284,7 +297,12 @@ mod tests {
             },
         );
         for command in [
-            Command::OpenLogin { user: user.id, epoch: user.epoch, client_key: [7; 32] },
+            Command::OpenLogin {
+                user: user.id,
+                epoch: user.epoch,
+                client_key: [7; 32],
+                is_remembered: false,
+            },
             Command::RefundLogin { user: user.id, epoch: user.epoch },
         ] {
             assert_eq!(ckr(vault.apply(Actor::Anonymous, command)), CKR_PIN_INCORRECT);
@@ -296,11 +314,12 @@ mod tests {
         let mut vault = TestVault::cloudhsm();
         let Actor::Login(login) = vault.crypto_user("alice") else { unreachable!() };
         let Login { user, epoch, client_key, .. } = *vault.state.login(login).expect("open");
-        let again = Command::OpenLogin { user, epoch, client_key };
+        let again = Command::OpenLogin { user, epoch, client_key, is_remembered: false };
         assert!(charge(&mut vault, "alice").is_ok());
         assert_eq!(vault.must(Actor::Anonymous, again), Outcome::LoginOpened(login));
         assert_eq!(vault.state.user(user).expect("alice").failures, 0);
-        let another = Command::OpenLogin { user, epoch, client_key: [0xff; 32] };
+        let another =
+            Command::OpenLogin { user, epoch, client_key: [0xff; 32], is_remembered: false };
         assert_ne!(vault.must(Actor::Anonymous, another), Outcome::LoginOpened(login));
         vault.check();
     }

@@ -221,8 +221,14 @@ impl State {
                 self.init_token(&who, label, so_verifier, so_epoch)
             }
             Command::InitPin { verifier } => self.init_pin(&who, verifier),
-            Command::CreateUser { name, role, verifier, factor, signing_key } => {
-                self.create_user(&who, (&name, role), verifier, factor, signing_key)
+            Command::CreateUser { name, role, verifier, factor, signing_key, application } => {
+                self.check_application((&name, role), factor.is_some(), application.as_deref())?;
+                let created =
+                    self.create_user(&who, (&name, role), verifier, factor, signing_key)?;
+                if let (Outcome::UserCreated(user), Some(keys)) = (&created, application) {
+                    self.bind_application(*user, *keys)?;
+                }
+                Ok(created)
             }
             Command::DeleteUser { name, role } => self.delete_user(&who, &name, role),
             Command::ChangePassword { name, role, verifier } => {
@@ -236,8 +242,8 @@ impl State {
                 self.settle_charge(&who, user, charge, false)
             }
             Command::ChargeLogin { name, role } => self.charge_login(&who, &name, role),
-            Command::OpenLogin { user, epoch, client_key } => {
-                self.open_login(&who, user, epoch, client_key)
+            Command::OpenLogin { user, epoch, client_key, is_remembered } => {
+                self.open_login(&who, user, epoch, client_key, is_remembered)
             }
             Command::AdoptLogin { login, user, epoch, client_key } => {
                 self.adopt_login(&who, login, user, epoch, client_key)

@@ -315,8 +315,9 @@ impl State {
         command: &Command,
     ) -> Result<(), Refusal> {
         match command {
-            Command::CreateUser { name, role, factor, signing_key, .. } => {
+            Command::CreateUser { name, role, factor, signing_key, application, .. } => {
                 self.check_name_is_free(name)?;
+                self.check_application((name, *role), factor.is_some(), application.as_deref())?;
                 self.check_first_key(*role, factor.as_ref(), signing_key.as_deref())
             }
             Command::DestroyObject { handle } => {

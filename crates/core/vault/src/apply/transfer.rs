@@ -113,9 +113,13 @@ impl State {
         to: &NewOwner,
     ) -> Result<CheckedTransfer, Refusal> {
         let id = self.check_user_deletion(who, name, role)?;
-        self.check_logged_out(id, name)?;
         let owned = self.objects.iter().filter(|object| object.owner == id);
-        self.check_transfer(owned.map(|it| it.handle).collect(), id, to)
+        let transfer = self.check_transfer(owned.map(|it| it.handle).collect(), id, to);
+        // An admin must not end the user's logins for a transfer that would then fail.
+        if transfer.is_ok() || self.level() < crate::level::HAS_REMEMBERED_LOGINS {
+            self.check_logged_out(id, name)?;
+        }
+        transfer
     }
 
     /// The former owner could otherwise undelete a version or a descendant of the key alone.

@@ -6,7 +6,8 @@ use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::guard::{AttackGuard, is_enforced};
 use crate::level::{
-    HAS_SUBJECT_PATTERNS, HAS_WORKLOAD_LOGINS, ISSUER_KEYS_HAVE_ALGORITHMS, SHARES_LIMITS,
+    HAS_REMEMBERED_LOGINS, HAS_SUBJECT_PATTERNS, HAS_WORKLOAD_LOGINS, ISSUER_KEYS_HAVE_ALGORITHMS,
+    SHARES_LIMITS,
 };
 use crate::limits::{
     BINDINGS_MAX, CLAIM_BYTES_MAX, ISSUER_BYTES_MAX, ISSUER_KEYS_MAX, ISSUER_NAME_CHARS_MAX,
@@ -14,8 +15,8 @@ use crate::limits::{
 };
 use crate::refusal::{failed, prohibited};
 use crate::trust::{
-    GATEWAY_USERS, LoginBinding, RESERVED_KMS_ROLE, TokenIssuer, TrustChange, UserCap,
-    VerifiedBinding,
+    ApplicationKeys, GATEWAY_USERS, LoginBinding, RESERVED_KMS_ROLE, TokenIssuer, TrustChange,
+    UserCap, VerifiedBinding,
 };
 use crate::{
     Action, Login, LoginId, NodeId, Outcome, Principal, Refusal, Role, State, User, UserId,
@@ -81,7 +82,7 @@ impl State {
         self.room_for_a_login()?;
         let (id, seen_ms) = (adopted.unwrap_or(self.applied().into()), self.time_ms());
         let verified = Some(VerifiedBinding { time_ms: verified.time_ms.min(seen_ms), ..verified });
-        self.put_login(Login { id, user, epoch: 0, client_key, seen_ms, verified });
+        self.put_login(Login { id, user, epoch: 0, client_key, seen_ms, verified, expires_ms: 0 });
         Ok(Outcome::LoginOpened(id))
     }
 
@@ -297,6 +298,50 @@ impl State {
         self.changes.put(RecordKey::Binding(id), codec::encode_binding(&binding));
         self.trust.bindings.insert(id, binding);
         Ok(id)
+    }
+
+    /// All that could refuse [`Self::bind_application`] for a user who is about to be created.
+    pub(super) fn check_application(
+        &self,
+        (name, role): (&str, Role),
+        has_mfa: bool,
+        keys: Option<&ApplicationKeys>,
+    ) -> Checked {
+        let Some(ApplicationKeys { login_key, kms_access_hash }) = keys else { return Ok(()) };
+        self.require_level(HAS_REMEMBERED_LOGINS)?;
+        let is_gateway = GATEWAY_USERS.iter().any(|it| it.eq_ignore_ascii_case(name));
+        if role != Role::CryptoUser || has_mfa || is_gateway {
+            return Err(bad("a login key is for an application's crypto user, without MFA"));
+        }
+        if !(1..=LOGIN_KEY_BYTES_MAX).contains(&login_key.len())
+            || ![0, 32].contains(&kms_access_hash.len())
+        {
+            return Err(bad("the login key or the access key's hash has a wrong length"));
+        }
+        let has_hash = |it: &LoginBinding| {
+            !kms_access_hash.is_empty() && it.kms_access_hash == *kms_access_hash
+        };
+        if let Some(old) = self.bindings().find(|it| it.public_key == *login_key || has_hash(it)) {
+            return Err(bad(format!("binding {} has this key already: make a new key", old.id)));
+        }
+        if self.trust.bindings.len() >= BINDINGS_MAX {
+            return Err(failed(format!(
+                "the cluster is at its limit of {BINDINGS_MAX} bindings: remove one"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Replaces a new user's password by its login key.
+    pub(super) fn bind_application(&mut self, user: UserId, keys: ApplicationKeys) -> Checked {
+        let ApplicationKeys { login_key: public_key, kms_access_hash } = keys;
+        self.put_binding(LoginBinding {
+            user: user.0,
+            public_key,
+            kms_access_hash,
+            ..LoginBinding::default()
+        })?;
+        self.disable_password(user)
     }
 
     fn remove_binding(&mut self, id: u64) -> Checked {

@@ -123,8 +123,8 @@ impl State {
                 "the user is logged in: wait until {name} logs out, or force a logout with `user binding remove --id {binding}`"
             )));
         }
-        // CloudHSM: a user who is logged in cannot be deleted.
-        if self.logins().any(|login| login.user == id) {
+        // CloudHSM: a user who is logged in cannot be deleted. A remembered login is no running program.
+        if self.logins().any(|login| login.user == id && login.expires_ms == 0) {
             return Err(prohibited(format!(
                 "the user is logged in: wait until {name} logs out, or change the password to force a logout"
             )));
@@ -133,6 +133,10 @@ impl State {
     }
 
     pub(super) fn finish_user_deletion(&mut self, id: UserId) {
+        let remembered = self.logins().filter(|it| it.user == id && it.expires_ms != 0);
+        for login in Vec::from_iter(remembered.map(|it| it.id)) {
+            self.remove_login(login);
+        }
         self.keep_user(id);
         self.remove_user(id);
         self.end_shares(id);

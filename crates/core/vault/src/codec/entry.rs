@@ -79,10 +79,11 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             so_epoch: *so_epoch,
         }),
         Command::InitPin { verifier } => To::InitPin(verifier_to(verifier)),
-        Command::CreateUser { name, role, verifier, factor, signing_key } => {
+        Command::CreateUser { name, role, verifier, factor, signing_key, application } => {
             To::CreateUser(messages::NamedUser {
                 factor: factor.as_ref().map(quorum::key_to),
                 signing_key: signing_key.clone(),
+                application: application.clone(),
                 ..named(name, *role, Some(verifier))
             })
         }
@@ -104,12 +105,15 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             To::ConfirmCharge(messages::ChargeReference { user: user.0, charge: charge.0 })
         }
         Command::ChargeLogin { name, role } => To::ChargeLogin(named(name, *role, None)),
-        Command::OpenLogin { user, epoch, client_key } => To::OpenLogin(messages::Login {
-            user: user.0,
-            epoch: *epoch,
-            client_key: client_key.to_vec(),
-            ..messages::Login::default()
-        }),
+        Command::OpenLogin { user, epoch, client_key, is_remembered } => {
+            To::OpenLogin(messages::Login {
+                is_remembered: *is_remembered,
+                user: user.0,
+                epoch: *epoch,
+                client_key: client_key.to_vec(),
+                ..messages::Login::default()
+            })
+        }
         Command::AdoptLogin { login, user, epoch, client_key } => To::AdoptLogin(messages::Login {
             user: user.0,
             epoch: *epoch,
@@ -347,6 +351,7 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
             verifier: given_verifier(user.verifier)?,
             factor: user.factor.map(quorum::key_from),
             signing_key: user.signing_key,
+            application: user.application,
         },
         From::DeleteUser(user) => {
             Command::DeleteUser { name: user.name, role: role_from(user.role)? }
@@ -378,6 +383,7 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
             user: UserId(login.user),
             epoch: login.epoch,
             client_key: client_key(&login.client_key)?,
+            is_remembered: login.is_remembered,
         },
         From::AdoptLogin(login) => Command::AdoptLogin {
             login: LoginId(login.id),
@@ -647,6 +653,7 @@ pub(super) fn named(
         verifier: verifier.map(verifier_to),
         factor: None,
         signing_key: None,
+        application: None,
     }
 }
 

@@ -249,6 +249,9 @@ pub(super) struct NamedUser {
     pub(super) factor: Option<quorum::SignerKeyMessage>,
     #[prost(bytes = "vec", optional, tag = "15")]
     pub(super) signing_key: Option<Vec<u8>>,
+    /// Only in `CreateUser`.
+    #[prost(message, optional, boxed, tag = "16")]
+    pub(super) application: Option<Box<crate::trust::ApplicationKeys>>,
 }
 
 #[derive(PartialEq, Message)]
@@ -295,6 +298,12 @@ pub(super) struct Login {
     /// Only in the command that opens it.
     #[prost(string, tag = "7")]
     pub(super) token_subject: String,
+    /// Only in a record.
+    #[prost(uint64, tag = "8")]
+    pub(super) expires_ms: u64,
+    /// Only in `OpenLogin`.
+    #[prost(bool, tag = "9")]
+    pub(super) is_remembered: bool,
 }
 
 #[derive(PartialEq, Message)]

@@ -261,6 +261,7 @@ pub(crate) fn encode_login(login: &Login) -> Vec<u8> {
         client_key: login.client_key.to_vec(),
         seen_ms: login.seen_ms,
         verified: login.verified,
+        expires_ms: login.expires_ms,
         ..messages::Login::default()
     })
 }
@@ -326,12 +327,13 @@ pub(crate) fn load_record(state: &mut State, key: &[u8], value: &[u8]) -> Result
             state.users.put(user);
         }
         RecordKey::Login(id) => {
-            let messages::Login { user, epoch, client_key, seen_ms, verified, .. } =
+            let messages::Login { user, epoch, client_key, seen_ms, verified, expires_ms, .. } =
                 open_format(value, RECORD_BYTES_MAX)?;
             let client_key = super::entry::client_key(&client_key)?;
-            state
-                .logins
-                .insert(id, Login { id, user: UserId(user), epoch, client_key, seen_ms, verified });
+            state.logins.insert(
+                id,
+                Login { id, user: UserId(user), epoch, client_key, seen_ms, verified, expires_ms },
+            );
         }
         RecordKey::Object(handle) => state.objects.load(Box::new(object_from(handle, value)?)),
         RecordKey::DeletedKey(id) => state.deleted.put(deleted_key_from(id, value)?, value.len()),

@@ -133,7 +133,7 @@ fn command() -> impl Strategy<Value = Command> {
         }),
         2 => password().prop_map(|verifier| Command::InitPin { verifier }),
         3 => (name(), role(), password(), option::of(signer_key())).prop_map(
-            |(name, role, verifier, factor)| Command::CreateUser { name, role, verifier, factor, signing_key: None },
+            |(name, role, verifier, factor)| Command::CreateUser { name, role, verifier, factor, signing_key: None, application: None },
         ),
         1 => (name(), role()).prop_map(|(name, role)| Command::DeleteUser { name, role }),
         2 => (name(), role(), password())
@@ -149,7 +149,7 @@ fn command() -> impl Strategy<Value = Command> {
             .prop_map(|(user, charge)| Command::ConfirmCharge { user, charge }),
         3 => (name(), role()).prop_map(|(name, role)| Command::ChargeLogin { name, role }),
         6 => (user_epoch(), any::<[u8; 32]>())
-            .prop_map(|((user, epoch), client_key)| Command::OpenLogin { user, epoch, client_key }),
+            .prop_map(|((user, epoch), client_key)| Command::OpenLogin { user, epoch, client_key, is_remembered: false }),
         1 => (user_epoch(), any::<u64>(), any::<[u8; 32]>()).prop_map(
             |((user, epoch), login, client_key)| Command::AdoptLogin {
                 login: LoginId(login),

@@ -187,7 +187,7 @@ impl TestVault {
     pub(crate) fn open_login(&self, user: &User) -> Command {
         let mut client_key = [7; 32];
         client_key[..8].copy_from_slice(&self.index.to_be_bytes());
-        Command::OpenLogin { user: user.id, epoch: user.epoch, client_key }
+        Command::OpenLogin { user: user.id, epoch: user.epoch, client_key, is_remembered: false }
     }
 
     /// The admin, logged in.
@@ -245,6 +245,7 @@ pub(crate) fn create_user(name: &str, role: Role) -> Command {
         verifier: verifier("password"),
         factor: None,
         signing_key: None,
+        application: None,
     }
 }
 

@@ -177,6 +177,7 @@ fn a_new_user_has_its_second_factor_or_is_not_made() {
             verifier: verifier("password"),
             factor,
             signing_key: None,
+            application: None,
         }
     };
     let approval = fixture.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);

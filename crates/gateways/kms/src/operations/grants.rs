@@ -87,7 +87,7 @@ pub(super) fn retire(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let may = |arn: String| {
         arn == issuer || arn == grant.retiring || (arn == grant.grantee && grant.lists(ctx.action))
     };
-    if !ctx.principals().any(may) {
+    if ctx.caller.only_key.is_some() || !ctx.principals().any(may) {
         return Err(ctx.denied(&key.arn, "because the grant does not let this principal retire it"));
     }
     ctx.stop_dry_run()?;

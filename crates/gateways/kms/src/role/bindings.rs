@@ -1,4 +1,4 @@
-//! The account's bindings to roles. They are not records, so no HSM confirms them with the use of a key.
+//! The bindings to the account's roles, and those of its applications. They are not records, so no HSM confirms them with the use of a key.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -25,12 +25,14 @@ pub(crate) fn are_supported(cluster: &Cluster) -> bool {
 
 /// The bindings that name a role.
 pub(crate) fn read_bindings(attempt: &Attempt<'_>) -> Result<Vec<BindingInfo>> {
+    Ok(read_all_bindings(attempt)?.into_iter().filter(|it| !it.kms_role.is_empty()).collect())
+}
+
+pub(crate) fn read_all_bindings(attempt: &Attempt<'_>) -> Result<Vec<BindingInfo>> {
     if !are_supported(attempt.cluster) {
         return Ok(Vec::new());
     }
-    let mut bindings = attempt.hsm().login_trust().map_err(KmsProtocol::error)?.bindings;
-    bindings.retain(|binding| !binding.kms_role.is_empty());
-    Ok(bindings)
+    Ok(attempt.hsm().login_trust().map_err(KmsProtocol::error)?.bindings)
 }
 
 #[derive(Default)]
@@ -50,7 +52,22 @@ impl BindingCache {
         attempt: &Attempt<'_>,
         session: &RoleSession,
     ) -> Result<bool> {
-        if let Some(cached) = lock(&self.0).as_mut().filter(|it| it.has_binding_of(session)) {
+        self.has(attempt, session.binding_id, |it| {
+            it.issuer == session.issuer
+                && it.subject == session.bound_subject
+                && it.kms_role == session.role
+        })
+    }
+
+    /// Whether a binding has this id and `matches`. After a restore, another binding can get the same id.
+    pub(crate) fn has(
+        &self,
+        attempt: &Attempt<'_>,
+        id: u64,
+        matches: impl Fn(&BindingInfo) -> bool,
+    ) -> Result<bool> {
+        let is_in = |cached: &CachedBindings| cached.by_id.get(&id).is_some_and(&matches);
+        if let Some(cached) = lock(&self.0).as_mut().filter(|it| is_in(it)) {
             // One request reads early, so that under load all the others need not.
             let age = cached.read_at.elapsed();
             if age < CACHE_AGE_MAX / 2 || (cached.is_refreshing && age < CACHE_AGE_MAX) {
@@ -59,24 +76,13 @@ impl BindingCache {
             cached.is_refreshing = true;
         }
         let read_at = Instant::now();
-        let by_id = read_bindings(attempt)?.into_iter().map(|it| (it.id, it)).collect();
+        let by_id = read_all_bindings(attempt)?.into_iter().map(|it| (it.id, it)).collect();
         let current = CachedBindings { by_id, read_at, is_refreshing: false };
-        let is_bound = current.has_binding_of(session);
+        let is_bound = is_in(&current);
         let mut cached = lock(&self.0);
         if cached.as_ref().is_none_or(|it| it.read_at < read_at) {
             *cached = Some(current);
         }
         Ok(is_bound)
-    }
-}
-
-impl CachedBindings {
-    /// After a restore, another binding can get the same id.
-    fn has_binding_of(&self, session: &RoleSession) -> bool {
-        self.by_id.get(&session.binding_id).is_some_and(|it| {
-            it.issuer == session.issuer
-                && it.subject == session.bound_subject
-                && it.kms_role == session.role
-        })
     }
 }

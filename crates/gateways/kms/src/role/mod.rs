@@ -23,7 +23,7 @@ use crate::events::RequestEvent;
 use crate::kubernetes;
 use crate::request_context::Caller;
 use crate::server::Gateway;
-pub(crate) use bindings::{BindingCache, are_supported, read_bindings};
+pub(crate) use bindings::{BindingCache, are_supported, read_all_bindings, read_bindings};
 use session_key::SessionKey;
 pub(crate) use token::{DURATION_SECONDS_MAX, RoleSession, SessionToken};
 
@@ -178,6 +178,7 @@ pub(crate) fn admit(
     let caller = Caller {
         arn: session.role_arn(account),
         session_arn: Some(session.arn(account)),
+        only_key: None,
         rights: settings.map_or(UserRights::None, |it| it.value.rights()),
     };
     event.session.get_or_init(|| token.session);

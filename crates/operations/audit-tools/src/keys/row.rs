@@ -125,7 +125,9 @@ impl KeyRow {
         next.map(|(time_ms, what)| format!("{what} {}", date(time_ms))).unwrap_or_default()
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    /// Its form in `keys --json`.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
         let Self { entry, listed, activity } = self;
         let last = &activity.last;
         let last_use = (last.time_ms > 0).then(|| {

@@ -78,6 +78,7 @@ pub(crate) fn set_up(mut apply: impl FnMut(Entry) -> Outcome) -> Owner {
         verifier: verifier(),
         factor: None,
         signing_key: None,
+        application: None,
     };
     let Outcome::UserCreated(user) = apply(entry(Actor::Login(admin), create)) else {
         panic!("no user was created")
@@ -87,7 +88,10 @@ pub(crate) fn set_up(mut apply: impl FnMut(Entry) -> Outcome) -> Owner {
 }
 
 fn log_in(apply: &mut impl FnMut(Entry) -> Outcome, user: UserId, epoch: u64) -> LoginId {
-    match apply(entry(Actor::Anonymous, Command::OpenLogin { user, epoch, client_key: [7; 32] })) {
+    match apply(entry(
+        Actor::Anonymous,
+        Command::OpenLogin { user, epoch, client_key: [7; 32], is_remembered: false },
+    )) {
         Outcome::LoginOpened(login) => login,
         other => panic!("no login: {other:?}"),
     }

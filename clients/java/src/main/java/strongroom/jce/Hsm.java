@@ -144,6 +144,10 @@ public final class Hsm {
         }
         Credentials credentials = hasWorkloadCredential ? null : Credentials.implicit();
         if (credentials == null && !hasWorkloadCredential) {
+            if (Native.resumeRememberedLogin(number)) {
+                login++;
+                return;
+            }
             throw new AuthenticationException(
                     "nobody is logged in: call the provider's login, or set HSM_USER and HSM_PASSWORD",
                     AuthenticationExceptionCause.UNAUTHENTICATED, null);

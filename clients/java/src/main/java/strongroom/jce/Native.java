@@ -30,6 +30,8 @@ final class Native {
 
     static native void loginWorkload(long hsm);
 
+    static native boolean resumeRememberedLogin(long hsm);
+
     static native void logout(long hsm);
 
     static native boolean isLoggedIn(long hsm);
