@@ -1,9 +1,12 @@
-"""The procedures for approvals. The approvers are admins with a key file each."""
+"""The procedures for people and approvals. The approvers are admins with a key file each."""
 
+import json
+import os
 import re
+from pathlib import Path
 
 from approvals import ask
-from harness import shell
+from harness import attempt, shell
 from procedures import runs
 
 
@@ -98,4 +101,36 @@ def unlock_an_admin_by_key(cluster, terminal, random):
     remove_approvers(terminal, approvers)
 
 
-PROCEDURES = [delete_a_key_with_approvers, unlock_an_admin_by_key, turn_tokens_off_and_on]
+@runs("login", "logout", "sign", "verify", "approve", "app add", *(f"access {it}" for it in ["add", "list", "show", "remove"]),
+      *(f"key {it}" for it in ["create", "list", "show", "public", "share", "unshare", "rotate", "delete", "undelete"]))
+def use_the_everyday_commands(cluster, terminal, random):
+    def as_person(line, password=""):
+        """On the person's own machine."""
+        terminal.history.append(line)
+        ran = attempt(*line.split(), "--json", input=password, env={**terminal.environment(), "XDG_RUNTIME_DIR": os.path.abspath(name)})
+        terminal.expect((ran.returncode, ran.stderr if ran.returncode else ""), (0, ""))
+        return json.loads(ran.stdout)
+
+    name, app = terminal.name, f"{terminal.name}_app"
+    os.mkdir(name)
+    Path(f"{name}.txt").write_text(name)
+    as_person(f"access add {name} --role crypto-user", "a-password")
+    terminal.run(f"app add {app}")
+    for line in [f"key create {name} --for sign", f"key share {name} {name}", f"key share {name} {app}", f"key rotate {name}"]:
+        terminal.run(line, cluster.pin)
+    as_person(f"login {name}", "a-password")
+    as_person(f"sign {name} {name}.txt")
+    terminal.expect(([it["name"] for it in as_person("key list")["keys"]], as_person("approve")["waiting"]), ([name], []))
+    as_person("logout")
+    terminal.expect(terminal.run(f"access show {app}")["uses"], [name])
+    for line in [f"key unshare {name} {app}", f"key delete {name} --yes", f"key undelete {name}", f"key show {name}", f"key public {name}",
+                 f"verify {name} {name}.txt", f"key delete {name} --yes"]:
+        terminal.run(line, cluster.pin)
+    terminal.cli(f"key purge --filter attr.label={name}")
+    for user in [name, app]:
+        # It fails if it can't see the gateways' clients.
+        terminal.attempt(f"access remove {user} --yes")
+    terminal.expect([it for it in terminal.run("access list")["access"] if it["name"] in [name, app]], [])
+
+
+PROCEDURES = [use_the_everyday_commands, delete_a_key_with_approvers, unlock_an_admin_by_key, turn_tokens_off_and_on]

@@ -141,6 +141,8 @@ with case("a program's own login replaces the remembered one for good"):
     run("openssl", "dgst", "-sign", "pkcs11:object=p256;type=private", "-out", "sig", "small", env=provider)
     run("openssl", "x509", "-new", "-subj", "/CN=a", "-key", f"pkcs11:object=bobs;type=private?pin-value=bob:{PASSWORD.strip()}",
         "-force_pubkey", "pkcs11:object=p256;type=public", env=provider)
+    sessions = "for _ in range(2): s = p.openSession(p.getSlotList()[0]); s.login(''); assert s.findObjects([(0, 3)]); s.closeSession()"
+    run(sys.executable, "-c", f"import PyKCS11; p = PyKCS11.PyKCS11Lib(); p.load('{MODULE}')\n{sessions}", env=config)
     output = attempt("cloudhsm-cli", "interactive", input="key list\nlogout\nkey list\n", env=config).stdout
     assert "p256" in output and "p256" not in output.partition("Logout successful")[2], output
 

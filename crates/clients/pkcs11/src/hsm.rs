@@ -98,7 +98,11 @@ impl Hsm for Client {
     }
 
     fn resume_remembered_login(&self) -> bool {
-        self.resume_crypto_user()
+        // An empty PIN asks for it, also after a logout.
+        let login = self.remembered_login().filter(|it| it.role() == Role::CryptoUser);
+        login.is_some_and(|it| {
+            self.resume_remembered(&it).inspect_err(|error| tracing::warn!("{error}")).is_ok()
+        })
     }
 
     fn login_workload(&self) -> Result<()> {

@@ -9,7 +9,7 @@
 //!
 //! In reading order:
 //!
-//! - `command`, `refusal`: the log's entries and their results.
+//! - `command`, `outcome`, `refusal`: the log's entries and their results.
 //! - `state`: the [`State`] and its tables. Their rows are in `user`, `object`, `access`, `member`, [`quorum`],
 //!   [`requests`], [`rules`], [`user_records`], [`trust`], `audit`, `quota` and `security_domain`.
 //! - `authorise`: who may do what. It runs when a change is proposed, and again when it is applied.
@@ -47,6 +47,7 @@ pub mod lifecycle;
 mod member;
 mod object;
 mod object_set;
+mod outcome;
 mod partial_rescue;
 pub mod quorum;
 mod quota;
@@ -74,12 +75,13 @@ pub use access::{KeyPermissions, NamedApprovers};
 pub use apply::OwnerId;
 pub use audit::{AuditHead, AuditPolicy};
 pub use authorise::{Action, Principal};
-pub use command::{Actor, Command, Entry, NewObject, Outcome, StateChange};
+pub use command::{Actor, Command, Entry, NewObject};
 pub use ids::{ClientId, Handle, LogIndex, LoginId, NodeId, ObjectId, UserId};
 pub use level::LEVEL;
 pub use member::{Departure, Endorsement, Fingerprint, JoinPolicy, JoinRequest, Member};
 pub use object::{AttributeFlags, Object, ObjectMetadata};
 pub use object_set::{CompleteObject, ObjectSet};
+pub use outcome::{Outcome, StateChange};
 pub use quota::Quota;
 pub use refusal::Refusal;
 pub use remaining_members::{RemainingMember, RemovalObstacle, check_remaining};

@@ -193,8 +193,8 @@ impl Planner<'_> {
             mismatches::check_left_by_force(&name, leaving, self.cure_context())?;
         }
         let Some(hsm) = departed else {
-            self.report("departed", format_args!("{name} has left the cluster already"))?;
-            return self.erase_recorded_leaver(name);
+            self.erase_recorded_leaver(name)?;
+            return self.report("departed", format_args!("{name} has left the cluster already"));
         };
         self.observe(&Vec::from_iter(hsm.location().cloned()))?;
         let name = hsm.name();
@@ -218,10 +218,14 @@ impl Planner<'_> {
         let Some(left) = left else { return Ok(()) };
         let target = Target::at(&left.hsm_id, &self.location_of(&left.name));
         self.observe(std::slice::from_ref(&target.location))?;
-        let server = self.initial().server(&target.location).and_then(ServerState::claimed);
-        let is_left_behind = server.is_some_and(|it| it.hsm_id == left.hsm_id)
-            && self.leader()?.status.members.iter().all(|it| it.hsm_id != left.hsm_id);
-        if is_left_behind && self.attempt(Step::EraseUnknown { target, force: true })?.is_err() {
+        let is_listed = self.leader()?.status.members.iter().any(|it| it.hsm_id == left.hsm_id);
+        let is_left = match self.initial().server(&target.location) {
+            Some(ServerState::Claimed(it)) if it.hsm_id == left.hsm_id && !is_listed => {
+                self.attempt(Step::EraseUnknown { target, force: true })?.is_err()
+            }
+            state => matches!(state, Some(ServerState::Unreachable(_) | ServerState::Refusing(..))),
+        };
+        if is_left {
             self.report_not_erased(&left.name)?;
         }
         Ok(())
@@ -238,41 +242,16 @@ impl Planner<'_> {
     }
 
     /// An interrupted `replace` has marked a server that was down. If that one is back, it must not go without its successor.
-    fn keep_replaced_servers(
-        &self,
-        leaver: &HsmDescription,
-        marked: &mut ClusterDescription,
-    ) -> Need {
-        let initial = self.initial();
-        for new in initial.description().hsms.iter().filter(|it| !has_joined(it)) {
-            let old = new
-                .server
-                .as_ref()
-                .and_then(|it| initial.description().hsm(it.replaces.as_ref()?).ok());
-            let is_back = |old: &&HsmDescription| {
-                old.leaving.is_some() && !self.is_distrusted(old) && self.was_healthy(old)
-            };
-            let Some(old) = old.filter(is_back).filter(|it| it.hsm_id != leaver.hsm_id) else {
-                continue;
-            };
-            if new.hsm_id != leaver.hsm_id {
-                let (finish, give_up) = (
-                    cure!(self, "replace {} {}", old.name(), new.name()),
-                    cure!(self, "leave {} --force", new.name()),
-                );
-                refuse!(
-                    RemovalRefused,
-                    "{} would leave too. First finish {finish}, or give it up with {give_up}",
-                    old.name()
-                );
+    fn keep_replaced_servers(&self, leaver: &HsmDescription, marked: &mut ClusterDescription) {
+        let joining = self.initial().description().hsms.iter().filter(|it| !has_joined(it));
+        let replaced =
+            Vec::from_iter(joining.filter_map(|it| it.server.as_ref()?.replaces.as_ref()));
+        for old in marked.hsms.iter_mut().filter(|it| it.hsm_id != leaver.hsm_id) {
+            if replaced.contains(&&old.hsm_id) && !self.is_distrusted(old) && self.was_healthy(old)
+            {
+                old.leaving = None;
             }
-            marked
-                .hsms
-                .iter_mut()
-                .filter(|it| it.hsm_id == old.hsm_id)
-                .for_each(|it| it.leaving = None);
         }
-        Ok(())
     }
 
     /// Other HSMs that are down or yet to join stay so, and are only reported.
@@ -289,7 +268,7 @@ impl Planner<'_> {
         if let Some(hsm) = initial.find_hsm(name) {
             let (force, mut marked) =
                 (force || self.is_distrusted(hsm), self.description().clone());
-            self.keep_replaced_servers(hsm, &mut marked)?;
+            self.keep_replaced_servers(hsm, &mut marked);
             marked.mark_for_removal(&hsm.hsm_id, self.removal_of(hsm, force));
             self.save_with_record(marked, &records::of_leave(hsm, force))?;
         } else if initial.find_departed(name).is_some() || self.record_of_leaving(name).is_some() {

@@ -270,17 +270,17 @@ fn replacement_that_is_given_up_leaves_no_record() {
 }
 
 #[test]
-fn server_that_is_back_stays_if_its_replacement_is_given_up() {
-    let mut model = Model::cluster("a b c");
-    let running = model.state.servers[2].state.clone();
-    model.switch_off("c");
-    model.failing = is_removal;
-    assert_eq!(model.run(replace("c", "d")), Some(RefusalReason::StepFailed));
-    model.failing = |_| false;
-    model.state.servers[2].state = running;
-    assert_eq!(model.run(leave("b")), Some(RefusalReason::RemovalRefused));
-    assert_eq!(model.run(Command::Leave { hsm: "d".to_owned(), force: true }), None);
-    assert_eq!((model.members().as_str(), model.state.unfinished()), ("a b c", &[][..]));
+fn server_that_is_back_stays_without_its_successor() {
+    for (leaver, members) in [("d", "a b c"), ("b", "a c")] {
+        let mut model = Model { failing: is_removal, ..Model::cluster("a b c") };
+        let running = model.state.servers[2].state.clone();
+        model.switch_off("c");
+        assert_eq!(model.run(replace("c", "d")), Some(RefusalReason::StepFailed));
+        model.failing = |_| false;
+        model.state.servers[2].state = running;
+        assert_eq!(model.run(Command::Leave { hsm: leaver.to_owned(), force: true }), None);
+        assert_eq!(model.members(), members);
+    }
 }
 
 #[test]

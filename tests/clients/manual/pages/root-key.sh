@@ -1,3 +1,5 @@
+# The variables in quotes are the page's, and `app add` writes ca/env.
+# shellcheck disable=SC2016,SC1091
 from_nothing
 # start NUMBER: starts the command, and returns once the reader sees that it waits for that request.
 start() { run; await "grep 'request $1 needs 2 approvals' ~/page.log"; }

@@ -187,13 +187,16 @@ impl Holdings {
         let is_crypto_user =
             self.list.users.iter().any(|it| it.user == name && it.role() == Role::CryptoUser);
         let needs_vote = |key: &&KeyRow| {
-            key.entry.approvers.iter().any(|it| it == name)
-                && quorum_of(key).0 >= key.entry.approvers.len()
+            let ((needed, voters), entry) = (quorum_of(key), &key.entry);
+            // The new owner gets an owner's vote.
+            let loses_vote = voters.iter().any(|it| it == name)
+                && (entry.owner != name || !entry.approvers.is_empty());
+            loses_vote && needed > 1 && needed >= voters.len()
         };
         if let Some(key) = self.keys.iter().find(needs_vote).filter(|_| is_crypto_user) {
             return Some(format!(
-                "the quorum of {:?} can't be reached without {name}. Its owner replaces that approver with `cloudhsm-cli key \
-                 set-approvers`. To lock {name} out now, use `cloudhsm-cli user change-password`",
+                "the quorum of {:?} can't be reached without {name}. Its owner first adds a voter, by `cloudhsm-cli key \
+                 set-approvers` or a share. To lock {name} out now, use `cloudhsm-cli user change-password`",
                 key.key_name()
             ));
         }
@@ -226,7 +229,14 @@ fn remove(RemoveOptions { name, keys_to, confirmation, change, kit }: &RemoveOpt
     {
         bail!("this command removes neither you nor a gateway's user");
     }
-    let keys_to = keys_to.as_deref().map(|it| me.cluster.user(it)).transpose()?.map(|it| it.user);
+    let heir = keys_to.as_deref().map(|it| me.cluster.user(it)).transpose()?;
+    if heir
+        .as_ref()
+        .is_some_and(|it| it.role() != Role::CryptoUser || it.user.eq_ignore_ascii_case(name))
+    {
+        bail!("--keys-to must name another crypto user");
+    }
+    let keys_to = heir.map(|it| it.user);
     let holdings = show(&me, name, kit)?;
     if let Some(obstacle) = holdings.obstacle(&name.to_lowercase(), keys_to.as_deref()) {
         bail!("nothing was removed, because {obstacle}");

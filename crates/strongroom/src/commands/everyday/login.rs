@@ -84,10 +84,9 @@ pub(super) fn log_out(choice: &ClusterChoice) -> Result {
         _ => choice.open(),
     };
     let login = match (by_file, &cluster) {
-        (Some(login), _) => Some(login),
-        (None, Ok(cluster)) => cluster.client.remembered_login(),
-        (None, Err(_)) if named.is_none() => None,
-        (None, Err(_)) => return cluster.map(drop),
+        (_, Ok(cluster)) => cluster.client.remembered_login(),
+        (None, Err(_)) if named.is_some() => return cluster.map(drop),
+        (login, Err(_)) => login,
     };
     json_output::set(json!({ "user": login.as_ref().map(|it| &it.user) }));
     let Some(login) = login else {
