@@ -56,10 +56,7 @@ pub(crate) fn login(
         });
     }
     let cloudhsm = session.module.is_cloudhsm();
-    let resume =
-        || session.module.hsm.resume_remembered_login().then_some(()).ok_or(Ckr(CKR_PIN_INCORRECT));
-    let has_no_credentials = cloudhsm && user_type == CKU_USER && user.is_none() && pin.is_empty();
-    if has_no_credentials && begin(session, Role::CryptoUser, resume).is_ok() {
+    if user.is_none() && pin.is_empty() && resume_remembered(session, user_type) {
         return Ok(());
     }
     let credentials = match user {
@@ -72,6 +69,15 @@ pub(crate) fn login(
     begin(session, credentials.role, || {
         session.module.hsm.login(&credentials.user, credentials.role, &credentials.password)
     })
+}
+
+/// C_Login without a PIN: logs in as `strongroom login` has. Returns whether that worked.
+pub(crate) fn resume_remembered(session: &Session<'_>, user_type: CK_USER_TYPE) -> bool {
+    let resume =
+        || session.module.hsm.resume_remembered_login().then_some(()).ok_or(Ckr(CKR_PIN_INCORRECT));
+    session.module.is_cloudhsm()
+        && user_type == CKU_USER
+        && begin(session, Role::CryptoUser, resume).is_ok()
 }
 
 /// Whether a configured token or key replaces the PIN of this user type.

@@ -332,6 +332,10 @@ pub(crate) unsafe extern "C" fn C_Login(
         if login::ignores_pin(session.module, user_type) {
             return login::login_workload(session, user_type);
         }
+        // Some bindings pass an empty PIN as a null pointer.
+        if pin.is_null() && pin_length == 0 && login::resume_remembered(session, user_type) {
+            return Ok(());
+        }
         // SAFETY: PKCS#11's contract.
         let pin = unsafe { InputBuffer::required(pin, pin_length)? };
         let pin = pin.at_most(PIN_BYTES_MAX, CKR_PIN_INCORRECT)?;
