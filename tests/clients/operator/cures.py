@@ -13,7 +13,7 @@ SECONDS_MAX = 60
 SETTLING_SECONDS = 2
 GIVING_UP_SECONDS = 35
 """The operator gives an HSM up at once only if one is known to be lost."""
-NO_CURES = re.compile(r"strongroom (status|doctor|server|console|down)\b|--raise|SERVER…|replace NAME|other\.backup")
+NO_CURES = re.compile(r"strongroom (status|doctor|server|console|down)\b|--raise|SERVER…|replace NAME|replace \S+ SERVER|other\.backup")
 
 
 def printed_commands(text):

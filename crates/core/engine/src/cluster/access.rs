@@ -90,7 +90,12 @@ pub fn earlier_access(state: &State, ownership: &Ownership) -> Vec<Problem> {
             servers.join(", ")
         );
         let name = if let [only] = &servers[..] { only } else { "NAME" };
-        let message = advice![message, command!("replace {} --force", name), " for that server"];
+        // The only server can't be wiped and join again.
+        let cure = match state.members().count() {
+            1 => command!("replace {} SERVER", name),
+            _ => command!("replace {} --force", name),
+        };
+        let message = advice![message, cure, " for that server"];
         found.push(Problem::new(ProblemKind::EarlierAccess, message));
     }
     let kinds = [
