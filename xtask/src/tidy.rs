@@ -25,6 +25,7 @@ const IGNORE_OPTIONS: [&str; 4] = ["--extended", "--full", "--system", "--full -
 /// Crates at a C border, the only ones that may hold unsafe code.
 const MAY_BE_UNSAFE: &[&str] = &[
     "crates/common/crypto",
+    "crates/common/token",
     "crates/clients/ffi-support",
     "crates/clients/softhsm2",
     "crates/clients/jce",

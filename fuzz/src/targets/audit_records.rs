@@ -104,7 +104,11 @@ fn query(records: &[Record]) {
         RecordFilter { command: some("CN_LOGIN"), since: some("1970"), ..RecordFilter::default() },
     ] {
         let mut matcher = RecordMatcher::new(filter).expect("a valid filter");
-        black_box((matcher.resolve(&names).is_ok(), matcher.unknown_user(&names)));
+        black_box((
+            matcher.resolve(&names),
+            matcher.unknown_key(&names),
+            matcher.unknown_user(&names),
+        ));
         let (mut for_lines, mut for_uses) = (UseReader::default(), UseReader::default());
         let mut summary = UseSummary::default();
         for record in records {
@@ -185,6 +189,7 @@ fn changes() -> Vec<(RecordKind, ChangeRecord)> {
         }),
         keys: vec![KeyEntry { handle: HANDLE, label: "kmip/g/1".to_owned(), ..Default::default() }],
         is_last: true,
+        access_records: Vec::new(),
     };
     let listed = ChangeRecord { inventory: Some(Box::new(page)), ..change(inventory::COMMAND) };
     let claimed = ChangeRecord { use_callers: Some(Box::new(claims)), ..change(callers::COMMAND) };

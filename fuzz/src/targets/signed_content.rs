@@ -1,6 +1,6 @@
-//! The certificates, CRLs and CSRs that a quorum request shows to its approvers.
+//! The certificates, CRLs, CSRs and CMS attributes that a quorum request shows to its approvers.
 
-use strongroom_pki::SignedContent;
+use strongroom_pki::{AuthenticodeContent, SignedContent};
 
 use crate::certificates::signed_part;
 use crate::fixed::{CA, CLUSTER, LEAF, RSA_CA};
@@ -16,9 +16,15 @@ const CSR: &[u8] = b"\x30\x5e\x02\x01\x00\x30\x0c\x31\x0a\x30\x08\x06\x03\x55\x0
     \xa0\x1f\x30\x1d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x09\x0e\x31\x10\
     \x30\x0e\x30\x0c\x06\x03\x55\x1d\x13\x04\x05\x30\x03\x01\x01\xff";
 
+/// The signed attributes of a CMS signature.
+const ATTRIBUTES: &[u8] = b"\x31\x2d\x30\x18\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x09\x03\x31\x0b\
+    \x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01\
+    \x30\x11\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x09\x04\x31\x04\x04\x02ab";
+
 /// No text of the author's can start a line on an approver's terminal, and a certificate says whether it is a CA's.
 pub(super) fn parse(data: &[u8]) -> bool {
-    let Some(SignedContent { kind, fields }) = SignedContent::parse(data) else { return false };
+    let _ = AuthenticodeContent::parse(data);
+    let Some(SignedContent { kind, fields, .. }) = SignedContent::parse(data) else { return false };
     let mut texts = fields.iter().flat_map(|(name, value)| [name, value]);
     assert!(!texts.any(|text| text.contains(char::is_control)));
     assert!(kind != "certificate" || fields.iter().any(|(name, _)| name == "CA"));
@@ -28,7 +34,8 @@ pub(super) fn parse(data: &[u8]) -> bool {
 pub(super) fn seeds() -> Vec<Vec<u8>> {
     let certificates =
         [CA, CLUSTER, LEAF, RSA_CA].map(|der| signed_part(der).expect("a certificate"));
-    let seeds = Vec::from_iter(certificates.into_iter().chain([CRL, CSR]).map(<[u8]>::to_vec));
+    let seeds =
+        Vec::from_iter(certificates.into_iter().chain([CRL, CSR, ATTRIBUTES]).map(<[u8]>::to_vec));
     assert!(seeds.iter().all(|seed| parse(seed)));
     seeds
 }

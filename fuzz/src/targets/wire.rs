@@ -101,7 +101,13 @@ pub(super) fn request_seeds() -> Vec<Vec<u8>> {
 }
 
 pub(super) fn intent() -> RequestIntent {
-    RequestIntent { reason: "a reason".into(), lifetime_seconds: 60, id: None }
+    RequestIntent {
+        reason: "a reason".into(),
+        lifetime_seconds: 60,
+        id: None,
+        is_of_program: false,
+        only_finds: false,
+    }
 }
 
 pub(super) fn reply_seeds() -> Vec<Vec<u8>> {

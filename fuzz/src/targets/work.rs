@@ -189,6 +189,8 @@ fn work() -> Vec<Operation> {
         Operation::SetDeletionPolicy(SetDeletionPolicy { keep_seconds: 60 }),
         Operation::ListKeys(ListKeys::default()),
         Operation::LastUses(LastUses { handles: vec![1], whole_keys: true }),
+        Operation::RecordRefusal(RecordRefusal { function: 1, status: 5, ..Default::default() }),
+        Operation::ReadAccessRecords(ReadAccessRecords { handle: 1, after: String::new() }),
         Operation::KeyParts(KeyParts { handle: RSA_PRIVATE }),
         Operation::DeleteKey(DeleteKey { handle: RSA_PRIVATE }),
         Operation::UnlockByKey(UnlockByKey {

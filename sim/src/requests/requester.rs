@@ -79,7 +79,13 @@ impl RequesterLogin {
     /// Runs the operation under a request, or files one for the number 0.
     fn run(&mut self, operation: &GuardedOperation, id: u32) -> RunResult {
         let reason = operation.name.clone();
-        let intent = RequestIntent { reason, lifetime_seconds: LIFETIME_SECONDS, id: Some(id) };
+        let intent = RequestIntent {
+            reason,
+            lifetime_seconds: LIFETIME_SECONDS,
+            id: Some(id),
+            is_of_program: false,
+            only_finds: false,
+        };
         let options = RequestOptions { intent: Some(intent), access: None };
         let handle = self.workload.handle;
         let called = self.user.call_with(options, &|| operation.message(handle));

@@ -62,7 +62,7 @@ try:
         expect(page.locator(".chart strong")).to_have_text("6")
         review(page, "key")
         follow(page, "All audit records of this key")
-        expect(page.locator("summary.row strong")).to_have_text(["GenerateDataKey", "Encrypt"] * 3 + ["CreateKey"])
+        expect(page.locator("summary.row strong")).to_have_text(["GenerateDataKey", "Encrypt"] * 3 + ["CreateAlias", "CreateKey"])
         review(page, "audit-records")
         page.get_by_label("Command").fill("delete")
         press(page, "Search")

@@ -1,39 +1,13 @@
 """`strongroom console` shows a cluster of servers from the owner's directory, and can change nothing."""
 
-import html
 import re
 import signal
-import subprocess
-import urllib.error
-import urllib.parse
-import urllib.request
 from pathlib import Path
 
 import messages
-from harness import finish, refused, strongroom, wait_for
-from harness.servers import INIT, STRONGROOM, Server, reported, status
-
-browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
-
-
-def request(path, form=None):
-    """The status and the page, after any redirects."""
-    body = form and urllib.parse.urlencode(form).encode()
-    try:
-        response = browser.open(urllib.request.Request(origin + path, body, {"Origin": origin}), timeout=60)
-    except urllib.error.HTTPError as error:
-        response = error
-    with response:
-        return response.status, html.unescape(response.read().decode())
-
-
-def page_with(path, *texts):
-    def find():
-        code, page = request(path)
-        assert code == 200, page
-        return all(text in page for text in texts) and page
-    return wait_for(f"{path} shows {texts}", find)
-
+from console_client import Console
+from harness import finish, refused, strongroom
+from harness.servers import INIT, Server, reported, status
 
 servers = [Server() for _ in range(3)]
 strongroom("init", *servers, "--dir", "prod", *INIT, "--kms")
@@ -41,9 +15,8 @@ Path("prod/recovery-kit").unlink()
 refused("must be a loopback address", "console", "--dir", "prod", "--listen", "0.0.0.0:0")
 refused("leave out --user", "console", "--dir", "prod", "--user", "reader")
 
-console = subprocess.Popen([STRONGROOM, "console", "--dir", "prod"], stdout=subprocess.PIPE, text=True)
-try:
-    origin, code = console.stdout.readline().strip().split("/sign-in?code=")
+with Console(signs_in=False) as console:
+    origin, code, request, page_with = console.origin, console.code, console.request, console.page_with
     assert origin.startswith("http://127.0.0.1:"), origin
     assert request("/")[0] == 401
     assert request("/sign-in", {"code": code})[0] == 200
@@ -78,8 +51,6 @@ try:
     page_with("/", messages.ONE_MORE_FAILURE, "A server does not respond")
     servers[0].start()
     page_with("/", "1 HSM can fail")
-    console.send_signal(signal.SIGINT)
-    assert console.wait() == 0
-finally:
-    console.kill()
+    console.process.send_signal(signal.SIGINT)
+    assert console.process.wait() == 0
 finish("console")

@@ -62,7 +62,7 @@ shop, = {caller for label, _, caller in sums if label == kms_label}
 assert shop.endswith(":user/shop"), shop
 assert [sums["tls", "sign", None], sums[kms_label, "encrypt", shop], sums[kmip_label, "export", "db"]] == [7, 6, 3], sums
 by_shop = query("--caller", "shop", "--key", "alias/orders")
-assert [it["claimed_caller"]["operation"] for it in by_shop] == ["CreateKey"] + ["Encrypt", "GenerateDataKey"] * 3, by_shop
+assert [it["claimed_caller"]["operation"] for it in by_shop] == ["CreateKey", "CreateAlias"] + ["Encrypt", "GenerateDataKey"] * 3, by_shop
 assert {it["claimed_caller"]["access_key"] for it in by_shop} == {cluster.access["AccessKeyId"]}
 assert by_shop[-1]["claimed_caller"]["request_id"] == request_id
 refused("user/shop", "audit", "query", "--dir", "prod", "--caller", "shoop", env=AUDITOR)

@@ -42,9 +42,10 @@ class UsedCluster:
         with self.kmip(self.servers[0]) as client:
             self.kmip_key = client.create(enums.CryptographicAlgorithm.AES, 256)
 
-    def kms(self, server):
+    def kms(self, server, access=None):
+        access = access or self.access
         return boto3.client("kms", "sr-central-1", endpoint_url=f"https://{server}:8552", verify="prod/kms-ca.crt",
-                            aws_access_key_id=self.access["AccessKeyId"], aws_secret_access_key=self.access["SecretAccessKey"],
+                            aws_access_key_id=access["AccessKeyId"], aws_secret_access_key=access["SecretAccessKey"],
                             config=botocore.config.Config(retries={"total_max_attempts": 1}, proxies={}))
 
     @staticmethod

@@ -91,6 +91,7 @@ mod secrets;
 mod self_tests;
 mod servers;
 mod services;
+mod signed_content;
 mod sites;
 mod slow_machines;
 mod softhsm2_differential;

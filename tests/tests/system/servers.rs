@@ -282,6 +282,23 @@ fn released_clusters_move_onto_servers() {
 }
 
 #[test]
+fn query_report_and_console_give_exactly_what_was_done() {
+    servers_scenario("audit_answers").passes();
+}
+
+#[test]
+fn query_reads_only_its_period() {
+    let scratch = Scratch::new("periods-clock");
+    servers_scenario("audit_periods").env("CLOCK_LIBRARY", clock_library(&scratch)).passes();
+}
+
+#[test]
+fn approvers_see_names_and_files_and_reruns_take_over() {
+    let softhsm2 = debian_file("/usr/lib/softhsm/libsofthsm2.so");
+    servers_scenario("approver_views").env("SOFTHSM2_MODULE", softhsm2).passes();
+}
+
+#[test]
 fn last_uses_are_exact_and_gaps_are_never_called_unused() {
     servers_scenario("inventory").passes();
 }

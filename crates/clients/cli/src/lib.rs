@@ -50,7 +50,7 @@ pub use commands::everyday::{
 pub use commands::rescue::AdminLogin;
 pub use configure::ControlPlane;
 pub use program::{EnvironmentLogin, environment_login};
-pub use times::{period as parse_period, time as parse_time};
+pub use times::{period as parse_period, repeat_period, time as parse_time};
 
 use std::ffi::OsString;
 use std::path::Path;

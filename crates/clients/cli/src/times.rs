@@ -1,5 +1,7 @@
 //! Times and periods as people write them: `2027-01-31T12:00:00Z`, `90d`.
 
+use std::io::IsTerminal as _;
+
 pub use strongroom_pki::calendar::period;
 use strongroom_pki::calendar::{self, DAY_SECONDS};
 use time::OffsetDateTime;
@@ -30,10 +32,36 @@ pub(crate) fn shown(ms: u64) -> String {
 
 /// How [`period`] is shown: in the largest unit that divides it.
 pub(crate) fn period_shown(seconds: u64) -> String {
-    let units = [('d', DAY_SECONDS), ('h', 3600), ('m', 60)];
+    let (count, unit) = in_largest_unit(seconds);
+    format!("{count}{}", &unit[..1])
+}
+
+/// The same in words: `3 minutes`.
+pub(crate) fn period_in_words(seconds: u64) -> String {
+    let (count, unit) = in_largest_unit(seconds);
+    format!("{count} {unit}{}", if count == 1 { "" } else { "s" })
+}
+
+fn in_largest_unit(seconds: u64) -> (u64, &'static str) {
+    let units = [("day", DAY_SECONDS), ("hour", 3600), ("minute", 60)];
     let unit = units.into_iter().find(|(_, unit)| seconds.is_multiple_of(*unit));
-    let (unit, length) = unit.unwrap_or(('s', 1));
-    format!("{}{unit}", seconds / length)
+    let (unit, length) = unit.unwrap_or(("second", 1));
+    (seconds / length, unit)
+}
+
+/// Repeats the period of an option that is usually days, in words. A script gets only the warning of minutes.
+pub fn repeat_period(option: &str, seconds: u64) {
+    const MONTHS_MAX: u64 = 36;
+    let (shown, words) = (period_shown(seconds), period_in_words(seconds));
+    match in_largest_unit(seconds) {
+        (0, _) => {}
+        (count @ ..=MONTHS_MAX, "minute") => eprintln!(
+            "warning: {option} {shown} means {words}. For months, give days: {option} {}d",
+            count * 30
+        ),
+        _ if std::io::stderr().is_terminal() => eprintln!("{option} {shown} means {words}"),
+        _ => {}
+    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use cryptoki_sys::*;
 use strongroom_client::Call;
 use strongroom_crypto::mechanism::{Mechanism, MechanismKind};
 use strongroom_crypto::{Curve, KeyRange, Scheme};
-use strongroom_wire::message::AttributeReply;
+use strongroom_wire::message::{AttributeReply, RecordRefusal, Role};
 
 use crate::error::{Ckr, Result};
 use crate::hsm::key_handle;
@@ -43,19 +43,19 @@ pub(crate) struct KeyInfo {
     allowed_mechanisms: Vec<u64>,
 }
 
-/// CKA_ and CKF_ of each use of a key.
-const USAGES: [(CK_ATTRIBUTE_TYPE, CK_FLAGS); 11] = [
-    (CKA_ENCRYPT, CKF_ENCRYPT),
-    (CKA_DECRYPT, CKF_DECRYPT),
-    (CKA_SIGN, CKF_SIGN),
-    (CKA_VERIFY, CKF_VERIFY),
-    (CKA_SIGN_RECOVER, CKF_SIGN_RECOVER),
-    (CKA_VERIFY_RECOVER, CKF_VERIFY_RECOVER),
-    (CKA_WRAP, CKF_WRAP),
-    (CKA_UNWRAP, CKF_UNWRAP),
-    (CKA_DERIVE, CKF_DERIVE),
-    (CKA_ENCAPSULATE, CKF_ENCAPSULATE),
-    (CKA_DECAPSULATE, CKF_DECAPSULATE),
+/// CKA_ and CKF_ of each use of a key, and its function's number in the audit log.
+const USAGES: [(CK_ATTRIBUTE_TYPE, CK_FLAGS, u32); 11] = [
+    (CKA_ENCRYPT, CKF_ENCRYPT, 3),
+    (CKA_DECRYPT, CKF_DECRYPT, 4),
+    (CKA_SIGN, CKF_SIGN, 1),
+    (CKA_VERIFY, CKF_VERIFY, 2),
+    (CKA_SIGN_RECOVER, CKF_SIGN_RECOVER, 1),
+    (CKA_VERIFY_RECOVER, CKF_VERIFY_RECOVER, 2),
+    (CKA_WRAP, CKF_WRAP, 5),
+    (CKA_UNWRAP, CKF_UNWRAP, 6),
+    (CKA_DERIVE, CKF_DERIVE, 8),
+    (CKA_ENCAPSULATE, CKF_ENCAPSULATE, 9),
+    (CKA_DECAPSULATE, CKF_DECAPSULATE, 10),
 ];
 
 impl KeyInfo {
@@ -69,7 +69,7 @@ impl KeyInfo {
             CKA_EC_PARAMS,
             CKA_PARAMETER_SET,
         ];
-        let usages = USAGES.iter().map(|(attribute, _)| *attribute);
+        let usages = USAGES.iter().map(|(attribute, ..)| *attribute);
         others.into_iter().chain(usages).map(wide).collect()
     }
 
@@ -106,8 +106,8 @@ impl KeyInfo {
             }),
             usages: USAGES
                 .iter()
-                .filter(|(attribute, _)| is_set(*attribute))
-                .fold(0, |flags, (_, flag)| flags | flag),
+                .filter(|(attribute, ..)| is_set(*attribute))
+                .fold(0, |flags, (_, flag, _)| flags | flag),
             always_authenticate: is_set(CKA_ALWAYS_AUTHENTICATE),
             curve,
             bytes: modulus.or(curve.map(Curve::field_bytes)).unwrap_or(0),
@@ -193,6 +193,42 @@ impl KeyCache {
 /// CKR_MECHANISM_INVALID if the HSM does not offer the mechanism for that use, CKR_KEY_HANDLE_INVALID,
 /// CKR_KEY_TYPE_INCONSISTENT, CKR_KEY_FUNCTION_NOT_PERMITTED.
 pub(crate) fn usable(
+    session: &Session<'_>,
+    handle: u64,
+    mechanism: &Mechanism,
+    usage: CK_FLAGS,
+) -> Result<Arc<KeyInfo>> {
+    checked(session, handle, mechanism, usage)
+        .map_err(|error| log_refusal(session, handle, mechanism.number, usage, error))
+}
+
+/// Has the HSM log a use that this library refuses. Returns `error`.
+pub(crate) fn log_refusal(
+    session: &Session<'_>,
+    handle: u64,
+    mechanism: u64,
+    usage: CK_FLAGS,
+    error: Ckr,
+) -> Ckr {
+    let is_refusal = matches!(
+        error.0,
+        CKR_KEY_FUNCTION_NOT_PERMITTED
+            | CKR_KEY_HANDLE_INVALID
+            | CKR_KEY_TYPE_INCONSISTENT
+            | CKR_MECHANISM_INVALID
+    );
+    let function = USAGES.iter().find(|(_, flag, _)| *flag == usage).map(|(.., number)| *number);
+    let is_logged_in = session.module.hsm.role() == Some(Role::CryptoUser);
+    if let Some(function) = function.filter(|_| is_refusal && is_logged_in) {
+        let status = wide(error.0) as u32;
+        let refusal = RecordRefusal { handle, function, mechanism, status, ..Default::default() };
+        // The refusal stands either way, and an HSM before version 0.6.0 does not know the operation.
+        let _ = session.hsm().record_refusal(refusal);
+    }
+    error
+}
+
+fn checked(
     session: &Session<'_>,
     handle: u64,
     mechanism: &Mechanism,

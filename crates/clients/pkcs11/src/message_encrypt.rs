@@ -90,7 +90,8 @@ pub(crate) fn init(
         let info = key_info::usable(session, wide(key), entry, usage)?;
         if info.always_authenticate && direction == Direction::Decrypt {
             // There is no call between two messages in which the PIN could be given.
-            return Err(Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED));
+            let error = Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED);
+            return Err(key_info::log_refusal(session, wide(key), entry.number, usage, error));
         }
         Ok(MessageCipherOperation { key: wide(key), direction, entry, _info: info, begun: None })
     })

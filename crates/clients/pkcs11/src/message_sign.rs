@@ -9,6 +9,8 @@ use cryptoki_sys::*;
 use crate::abi::mechanism::Mechanism;
 use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
+use crate::key_info;
+use crate::module::wide;
 use crate::operation::{self, ActiveOperations};
 use crate::session::Session;
 use crate::sign::{self, SignOperation};
@@ -58,10 +60,12 @@ pub(crate) fn init(
     key: CK_OBJECT_HANDLE,
 ) -> Result<()> {
     operation::init(place(&mut session.operations(), usage), given, |given| {
+        let mechanism = wide(given.kind());
         let signing = SignOperation::begin(session, given, key, usage)?;
         if signing.waits_for_pin {
             // There is no call between two messages in which the PIN could be given.
-            return Err(Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED));
+            let error = Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED);
+            return Err(key_info::log_refusal(session, wide(key), mechanism, usage, error));
         }
         Ok(MessageSignOperation { signing, begun: false })
     })

@@ -4,7 +4,7 @@
 //! HSM's signature. It is a series of events, so readers that don't know it still verify the log. Tags never change.
 
 use prost::Message;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 /// The command of an inventory's events.
 pub const COMMAND: &str = "inventory";
@@ -24,6 +24,32 @@ pub struct InventoryPage {
     /// With this page, the inventory has listed all keys.
     #[prost(bool, tag = "4")]
     pub is_last: bool,
+    /// The next records of the gateways that decide who may use their keys.
+    #[prost(message, repeated, tag = "5")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub access_records: Vec<AccessRecord>,
+}
+
+/// A gateway's record, with only the fields that decide who may use a key.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct AccessRecord {
+    /// The gateway's crypto user.
+    #[prost(string, tag = "1")]
+    pub owner: String,
+    /// As `docs/spec/kms.md` and `docs/spec/kmip.md` have it.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// Its message, without the format's byte; `None` if it has a later format.
+    #[prost(bytes = "vec", optional, tag = "3")]
+    #[serde(serialize_with = "as_hex")]
+    pub value: Option<Vec<u8>>,
+    /// The keys that it holds.
+    #[prost(uint64, repeated, tag = "4")]
+    pub handles: Vec<u64>,
+}
+
+fn as_hex<S: Serializer>(value: &Option<Vec<u8>>, serializer: S) -> Result<S::Ok, S::Error> {
+    value.as_deref().map(strongroom_files::hex).serialize(serializer)
 }
 
 /// Settings, members and users.

@@ -142,6 +142,10 @@ fn of_change(change: &ChangeRecord) -> Value {
         .map(|it| json!({ "key": reference(it.handle), "belongs_to": reference(it.key) }));
     put("links", !change.links.is_empty(), links.collect());
     put("unlogged_refusals", change.unlogged_refusals > 0, json!(change.unlogged_refusals));
+    put("at_rate_limit", change.is_at_rate_limit, json!(true));
+    put("key_ids", !change.key_ids.is_empty(), json!(change.key_ids));
+    put("error", !change.error.is_empty(), json!(change.error));
+    put("witness", change.is_witness, json!(true));
     let destroyed = change.destroyed.iter().map(|handle| format!("{handle:#018x}"));
     put("destroyed-keys", !change.destroyed.is_empty(), json!(destroyed.collect::<Vec<_>>()));
     let kept = change.kept.iter().map(|handle| format!("{handle:#018x}"));

@@ -100,6 +100,7 @@ const TABLE: &[(&str, &str, u32)] = &[
     ("rotate-keys", "SR_ROTATE_KEYS", 0x9111),
     ("write-records", "SR_WRITE_RECORDS", 0x9140),
     ("run-schedule", "SR_RUN_SCHEDULE", 0x9141),
+    (crate::records::REFUSE_REQUEST, "SR_REFUSE_REQUEST", 0x9142),
     ("set-deletion-policy", "SR_SET_DELETION_POLICY", 0x9160),
     ("undelete-keys", "SR_UNDELETE_KEYS", 0x9161),
     ("purge-keys", "SR_PURGE_KEYS", 0x9162),

@@ -8,6 +8,9 @@ pub const DESTROYED_KEYS_MAX: usize = 32 * 1024;
 /// The command of the event that has a login's address. The login itself is a change, which has none.
 pub const LOGIN_ADDRESS: &str = "login-address";
 
+/// The command of the event for a request that a gateway has refused by itself.
+pub const REFUSE_REQUEST: &str = "refuse-request";
+
 /// A change or an event. Each applied log entry, even a refused one, gets a change record in the same transaction. An
 /// event is an action of this HSM alone, and has `index` 0.
 #[derive(Clone, PartialEq, Message)]
@@ -109,7 +112,7 @@ pub struct ChangeRecord {
     /// The labels of the first `handles`. A key that it renames has its old label first.
     #[prost(message, repeated, tag = "40")]
     pub labels: Vec<KeyLabel>,
-    /// The KMS aliases and KMIP names that it makes or moves.
+    /// The KMS aliases and KMIP names that it makes, moves or deletes.
     #[prost(message, repeated, tag = "41")]
     pub aliases: Vec<KeyAlias>,
     /// The keys of those of its objects that are parts of one, and of those that it has linked.
@@ -133,6 +136,18 @@ pub struct ChangeRecord {
     /// For `set-user-cap`: the new cap; 100 for none.
     #[prost(uint32, tag = "50")]
     pub cap_percent: u32,
+    /// The ids of the KMS keys and KMIP objects that it is about.
+    #[prost(string, repeated, tag = "51")]
+    pub key_ids: Vec<String>,
+    /// For a request that a gateway has refused: the name of its protocol's error.
+    #[prost(string, tag = "52")]
+    pub error: String,
+    /// For `remove-member`: the member was a witness, and so has no log.
+    #[prost(bool, tag = "53")]
+    pub is_witness: bool,
+    /// For a refusal: it is the last of its second that the rate limit admits.
+    #[prost(bool, tag = "54")]
+    pub is_at_rate_limit: bool,
 }
 
 /// A key's label.

@@ -36,4 +36,4 @@ pub use signature::{
     ALLOWED, SignatureError, check_key, is_compressed, p256_point, p384_point, rsa_numbers,
     verify_message,
 };
-pub use signed_content::SignedContent;
+pub use signed_content::{AuthenticodeContent, ContentDigest, SignedContent};

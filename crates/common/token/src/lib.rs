@@ -2,12 +2,14 @@
 //!
 //! It selects the token and describes the key. The caller logs in, and uses the key.
 
-#![forbid(unsafe_code)]
+mod sign;
 
 use cryptoki::context::Pkcs11;
 use cryptoki::object::{Attribute, ObjectClass};
 use cryptoki::slot::{Slot, TokenInfo};
 pub use strongroom_uri::KeyUri;
+
+pub use self::sign::finish_signature;
 
 /// The one token of a module that the URI matches.
 ///

@@ -75,7 +75,8 @@ impl AuditorAccess {
         let RecordFilter { key, user, caller, command, refused, .. } = &filter;
         let shows_all = *refused || [key, user, caller, command].iter().any(|it| it.is_some());
         let is_wanted = move |line: &Value| shows_all || line.get("opcode").is_some();
-        let search = self.search(filter, move |search| Ok(search.newest(RECORDS_MAX, is_wanted)?));
+        let search =
+            self.search(filter, move |mut search| Ok(search.newest(RECORDS_MAX, is_wanted)?));
         self.records.get_recent(query, RESULT_AGE_MAX, began, search)
     }
 
@@ -93,9 +94,8 @@ impl AuditorAccess {
             since: Some(since),
             ..RecordFilter::default()
         };
-        let search = self.search(filter, |search| {
-            let mut days = BTreeMap::new();
-            let sums = search.summary(|it| {
+        let search = self.search(filter, |mut search| {
+            let (sums, days) = search.summary(|days: &mut BTreeMap<_, _>, it| {
                 if it.one.status == 0 {
                     *days.entry(it.one.last_ms / 1000 / DAY_SECONDS).or_default() += it.one.count;
                 }
@@ -115,7 +115,7 @@ impl AuditorAccess {
     {
         let (client, archive) = (self.login.client.clone(), self.login.archive.clone());
         move || {
-            // One at a time: each reads all logs of the cluster.
+            // One at a time: each may read much of the cluster's logs.
             static TURN: Mutex<()> = Mutex::new(());
             let _turn = crate::lock(&TURN);
             let search = ClusterSearch::open(client, archive.as_deref(), filter)

@@ -45,11 +45,12 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
         approvers: approvers(command),
         previous_password: proves_previous_password(state, command),
         keep_previous_seconds: keep_previous_seconds(command),
-        aliases: crate::name_records::aliases(command),
+        is_witness: removes_witness(state, command),
         caller: crate::name_records::caller(command),
         appliance_changes: crate::appliance_records::changes(state, command),
         ..ChangeRecord::default()
     };
+    crate::name_records::add_gateway_keys(&mut record, state, command);
     crate::trust_records::complete(&mut record, state, command);
     crate::lifecycle_records::complete(&mut record, state, command);
     if let Some(command) = request_command(command) {
@@ -61,6 +62,14 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
     record.target_number = state.user_by_name(&record.target_user).map_or(0, |user| user.id.0);
     crate::name_records::add_labels(&mut record, state);
     record
+}
+
+fn removes_witness(state: &State, command: &Command) -> bool {
+    match command {
+        Command::OwnerSigned { command, .. } => removes_witness(state, command),
+        Command::RemoveMember { node, .. } => state.member(*node).is_some_and(|it| it.witness),
+        _ => false,
+    }
 }
 
 fn request_command(command: &Command) -> Option<&RequestCommand> {

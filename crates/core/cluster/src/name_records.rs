@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use strongroom_audit::callers::Caller;
 use strongroom_audit::records::{ChangeRecord, KeyAlias, KeyLabel, KeyPartLink};
-use strongroom_vault::{Command, Handle, State};
+use strongroom_vault::user_records::{USAGE_PREFIX, UserRecordContent, key_id};
+use strongroom_vault::{Command, Handle, State, UserId};
 
 /// A label has up to 3 KiB as text, and a record must stay within its size.
 const LABELLED_KEYS_MAX: usize = 32;
@@ -36,15 +37,30 @@ pub(crate) fn add_links(record: &mut ChangeRecord, state: &State) {
     record.links = handles.into_iter().filter_map(link).take(LINKS_MAX).collect();
 }
 
-/// The KMS aliases and KMIP names that a command writes. Each is a record below that of its key, whose name ends with the id.
-pub(crate) fn aliases(command: &Command) -> Vec<KeyAlias> {
-    let Command::WriteRecords { transaction } = command else { return Vec::new() };
-    let aliases = transaction.puts.iter().filter_map(|put| {
-        let (_, key_id) = put.content.parent.rsplit_once('/')?;
-        let alias = put.content.key_name(&put.name).filter(|name| !name.is_empty())?;
-        Some(KeyAlias { alias: alias.to_owned(), key_id: key_id.to_owned() })
-    });
-    aliases.collect()
+/// Adds the KMS keys and KMIP objects whose records a command changes, and the names that it gives them or takes away.
+pub(crate) fn add_gateway_keys(record: &mut ChangeRecord, state: &State, command: &Command) {
+    let mut changed: Vec<(&str, &UserRecordContent)> = Vec::new();
+    match command {
+        Command::WriteRecords { transaction } => {
+            let names = transaction.puts.iter().map(|put| &put.name).chain(&transaction.deletes);
+            let stored = names.filter_map(|name| state.user_record(UserId(record.user), name));
+            changed.extend(transaction.puts.iter().map(|put| (&*put.name, &put.content)));
+            changed.extend(stored.map(|it| (&*it.name, &it.content)));
+        }
+        Command::RunSchedule { record: id, .. } => {
+            changed.extend(state.user_record_by_id(*id).map(|it| (&*it.name, &it.content)));
+        }
+        _ => {}
+    }
+    for (name, content) in changed.into_iter().filter(|(name, _)| !name.starts_with(USAGE_PREFIX)) {
+        let Some(id) = key_id(name).or_else(|| key_id(&content.parent)) else { continue };
+        if !record.key_ids.iter().any(|known| known == id) {
+            record.key_ids.push(id.to_owned());
+        }
+        let alias = content.key_name(name).filter(|name| !name.is_empty());
+        let alias = alias.map(|it| KeyAlias { alias: it.to_owned(), key_id: id.to_owned() });
+        record.aliases.extend(alias.filter(|it| !record.aliases.contains(it)));
+    }
 }
 
 /// The caller for whom a gateway writes.

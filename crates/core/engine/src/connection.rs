@@ -386,6 +386,8 @@ impl Connection {
             Operation::DeleteKey(m) => self.once(|this| this.delete_key(m)),
             Operation::ListKeys(m) => self.list_keys(&m).map(Some),
             Operation::LastUses(m) => self.last_uses(&m).map(Some),
+            Operation::RecordRefusal(m) => self.record_clients_refusal(m).map(|()| None),
+            Operation::ReadAccessRecords(m) => self.read_access_records(&m).map(Some),
             Operation::AttestKey(m) => self.attest_key(&m).map(Some),
             Operation::KeyInfo(m) => self.key_info(&m).map(Some),
             Operation::SetKeyRules(m) => self.once(|this| this.set_key_rules(m)),

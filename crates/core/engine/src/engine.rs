@@ -71,6 +71,8 @@ pub struct Engine {
     pub(crate) refusals: RefusalLimiter,
     /// Apart from `refusals`, which a stranger can use up.
     pub(crate) refused_changes: RefusalLimiter,
+    /// The gateways' own refusals, so that a flood of them hides no refused change.
+    pub(crate) refused_requests: RefusalLimiter,
     /// Charges of attempts with a previous password that this HSM has yet to give back.
     pub(crate) failed_refunds: Mutex<Vec<(UserId, LogIndex)>>,
     pub(crate) remasking: RemaskTask,
@@ -132,6 +134,7 @@ impl Engine {
             key_fetches: IssuerKeyFetches::new(),
             refusals: RefusalLimiter::default(),
             refused_changes: RefusalLimiter::default(),
+            refused_requests: RefusalLimiter::default(),
             failed_refunds: Mutex::default(),
             remasking: RemaskTask::default(),
             rotation_failures: RotationFailures::default(),

@@ -11,7 +11,7 @@ use crate::{Handle, LogIndex, NewObject, UserId};
 pub const CKR_RECORD_CHANGED: u64 = cryptoki_sys::CKR_VENDOR_DEFINED | 0x5352_0001;
 
 /// A record whose name begins with this only notes a use, so writing it calls for no backup.
-pub(crate) const USAGE_PREFIX: &str = "usage/";
+pub const USAGE_PREFIX: &str = "usage/";
 
 /// How the value of a KMIP name's record begins: the gateway's format, and the tag of the message's only field.
 const KMIP_NAME_HEADER: [u8; 2] = [1, 0x0a];
@@ -161,8 +161,19 @@ impl UserRecord {
     }
 }
 
+/// The id of the KMS key or KMIP object whose record has this name.
+#[must_use]
+pub fn key_id(record_name: &str) -> Option<&str> {
+    match without_region(record_name).split_once('/')? {
+        ("key" | "multi-region", id) => Some(id),
+        ("object", rest) => Some(rest.split_once('/')?.1),
+        _ => None,
+    }
+}
+
 /// An emulator puts its region before the names of keys and aliases.
-fn without_region(name: &str) -> &str {
+#[must_use]
+pub fn without_region(name: &str) -> &str {
     name.strip_prefix("region/").and_then(|it| it.split_once('/')).map_or(name, |(_, rest)| rest)
 }
 

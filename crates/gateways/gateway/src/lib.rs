@@ -18,7 +18,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use cluster::{
     Attempt, Cluster, ClusterError, Hsm, Plaintext, Protocol, Record, RecordFilter, RecordSource,
-    RecordValue, TemplateBuilder, held,
+    RecordValue, RefusalKind, TemplateBuilder, held,
 };
 pub use connections::{CallerConnections, CallerSlot};
 pub use events::EventFiles;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use cryptoki_sys::*;
-use strongroom_gateway::{ClusterError, Protocol};
+use strongroom_gateway::{ClusterError, Protocol, RefusalKind};
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
@@ -104,6 +104,16 @@ impl Protocol for KmipProtocol {
 
     fn message(error: &Error) -> &str {
         &error.message
+    }
+
+    fn refusal(Error { reason, .. }: &Error) -> Option<RefusalKind> {
+        let is_denial = *reason == ResultReason::PermissionDenied;
+        (*reason != ResultReason::GeneralFailure)
+            .then_some(RefusalKind { name: reason.name(), is_denial })
+    }
+
+    fn is_key_record(name: &str) -> bool {
+        name.starts_with("object/")
     }
 }
 

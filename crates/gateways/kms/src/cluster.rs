@@ -1,11 +1,13 @@
 //! The way to the HSMs, with KMS's errors.
 
-use strongroom_gateway::ClusterError;
+use strongroom_gateway::{ClusterError, RefusalKind};
 pub(crate) use strongroom_gateway::{
     Plaintext, Protocol, Record, RecordFilter, RecordSource, RecordValue, TemplateBuilder, held,
 };
 
+use crate::account::split_region;
 use crate::error::{self, ApiError, ErrorCode};
+use crate::key::KEYS;
 use crate::last_usage::UsageTracker;
 
 pub(crate) type Cluster = strongroom_gateway::Cluster<KmsProtocol>;
@@ -39,5 +41,16 @@ impl Protocol for KmsProtocol {
 
     fn message(error: &ApiError) -> &str {
         &error.message
+    }
+
+    fn refusal(error: &ApiError) -> Option<RefusalKind> {
+        let (name, status) = error.code.common();
+        let is_refusal =
+            status < 500 && ![error::DRY_RUN, ErrorCode::Throttling].contains(&error.code);
+        is_refusal.then_some(RefusalKind { name, is_denial: error.code == ErrorCode::AccessDenied })
+    }
+
+    fn is_key_record(name: &str) -> bool {
+        split_region(name).1.starts_with(KEYS)
     }
 }

@@ -6,7 +6,7 @@ use strongroom_aws::partition;
 
 use crate::account::Account;
 use crate::ciphertext::{EncryptionContext, KeyId};
-use crate::cluster::{Attempt, RecordFilter};
+use crate::cluster::{Attempt, KmsProtocol, Protocol as _, RecordFilter};
 use crate::credential::UserRights;
 use crate::error::{ApiError, DRY_RUN, ErrorCode, INVALID_ARN, INVALID_KEY_USAGE, Result, bail};
 use crate::events::RequestEvent;
@@ -33,6 +33,23 @@ impl Caller {
 
     pub(crate) fn root(account: &Account) -> Self {
         Self::new(account.principal("root"), UserRights::Full)
+    }
+
+    /// The ARNs under which a grant can name it: in the account's partition, and in the default one.
+    pub(crate) fn grantee_arns(
+        &self,
+        account: &Account,
+        has_right: bool,
+    ) -> impl Iterator<Item = String> {
+        let own = account.partition();
+        let root = has_right.then(|| account.principal("root"));
+        [self.arn.clone()].into_iter().chain(self.session_arn.clone()).chain(root).flat_map(
+            move |arn| {
+                let in_default =
+                    (own != partition::DEFAULT).then(|| arn.replacen(own, partition::DEFAULT, 1));
+                [arn].into_iter().chain(in_default)
+            },
+        )
     }
 
     /// The ARN in events and messages.
@@ -155,6 +172,19 @@ impl<'a> RequestContext<'a> {
         Ok(key)
     }
 
+    /// Reads the keys of a request that was refused before it got to them, so that the audit log names them.
+    pub(crate) fn find_refused_keys(&self, error: &ApiError) {
+        let is_early = self.event.resources.borrow().is_empty()
+            && error.code != ErrorCode::ResourceNotFound
+            && KmsProtocol::refusal(error).is_some();
+        // An emulator makes a key for some aliases.
+        if is_early && !self.account.is_emulator {
+            for member in ["KeyId", "TargetKeyId", "AliasName"] {
+                let _ = self.named(member);
+            }
+        }
+    }
+
     pub(crate) fn key(&self, id: KeyId) -> Result<Key> {
         match self.read_key(id, &id.to_string()) {
             // It may be the hash of a free-form id.
@@ -242,18 +272,9 @@ impl<'a> RequestContext<'a> {
         Err(self.denied(&key.arn, "because no key policy or grant allows it"))
     }
 
-    /// The ARNs under which a grant can name the caller: in the account's partition, and in the default one.
+    /// The ARNs under which a grant can name the caller.
     pub(crate) fn principals(&self) -> impl Iterator<Item = String> {
-        let own = self.account.partition();
-        [self.caller.arn.clone()]
-            .into_iter()
-            .chain(self.caller.session_arn.clone())
-            .chain(self.has_right.then(|| self.account.principal("root")))
-            .flat_map(move |arn| {
-                let in_default =
-                    (own != partition::DEFAULT).then(|| arn.replacen(own, partition::DEFAULT, 1));
-                [arn].into_iter().chain(in_default)
-            })
+        self.caller.grantee_arns(self.account, self.has_right)
     }
 
     /// Asks `policy` about this call on `key`.

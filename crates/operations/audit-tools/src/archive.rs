@@ -15,11 +15,14 @@ use strongroom_provisioner::directory::create_private_dir;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_wire::message::{AuditStatusReply, PruneAudit};
 
+use crate::archive_index::{self, IndexBuilder};
 use crate::login::LoginError;
-use crate::{AuditLogAccess, export, verify};
+use crate::{AuditLogAccess, export, query, verify};
 
 /// A file's name has this many bytes of the chain's id and of its last hash.
 const NAME_BYTES: usize = 4;
+/// How long a round of a schedule goes on indexing older files.
+const INDEXING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// What to archive, and where.
 pub struct ArchiveSettings<'a> {
@@ -52,6 +55,9 @@ pub fn run(
     progress: &Progress,
 ) -> Result {
     let mut archive = AuditArchive::open(settings.destination.into(), trust, progress)?;
+    if settings.interval_seconds.is_none() {
+        archive.indexing_time_max = Duration::MAX;
+    }
     loop {
         let started = Instant::now();
         let result = match connect() {
@@ -85,6 +91,7 @@ pub struct AuditArchive<'a> {
     pub inventory_day: Option<u64>,
     /// Where a file for a bucket is verified first.
     pub scratch_dir: PathBuf,
+    indexing_time_max: Duration,
 }
 
 impl<'a> AuditArchive<'a> {
@@ -105,7 +112,16 @@ impl<'a> AuditArchive<'a> {
         progress: &'a Progress,
     ) -> Self {
         let scratch_dir = std::env::temp_dir();
-        Self { storage, location, trust, progress, inventory_day: None, scratch_dir }
+        let indexing_time_max = INDEXING_TIME_MAX;
+        Self {
+            storage,
+            location,
+            trust,
+            progress,
+            inventory_day: None,
+            scratch_dir,
+            indexing_time_max,
+        }
     }
 
     /// Adds the new records of the named HSMs, or of all.
@@ -135,7 +151,49 @@ impl<'a> AuditArchive<'a> {
                 failed.push(format!("{hsm}: {error}"));
             }
         }
+        if let Err(error) = self.index_older_files(&cluster, &names, &hsms) {
+            tracing::warn!("{error}; queries will read the files that have no index");
+        }
         Error::if_any(failed)
+    }
+
+    /// Indexes the files that an older version has archived, or a run that was killed, the newest of each log first.
+    fn index_older_files(&self, cluster: &str, names: &[String], hsms: &[String]) -> Result {
+        let (started, failed) = (Instant::now(), || Error::io(self.location.to_string()));
+        let indexed = archive_index::list(&self.storage, cluster).map_err(failed())?;
+        let mut missing = Vec::from_iter(names.iter().filter(|it| !indexed.contains_key(*it)));
+        // Each server archives its own log. With their own files first, they seldom do the same work.
+        missing.sort_by_key(|name| hsms.iter().any(|hsm| name.starts_with(hsm)));
+        let mut errors = Vec::new();
+        for name in missing.into_iter().rev().filter(|it| ArchivedFile::parse(it).is_some()) {
+            if started.elapsed() > self.indexing_time_max {
+                break;
+            }
+            let scratch = self.scratch()?;
+            let mut index = IndexBuilder::new(&scratch.0);
+            let archive = (&self.location, &self.storage);
+            let read = query::in_archived_file(
+                archive,
+                &format!("{cluster}/{name}"),
+                &self.scratch_dir,
+                |record| {
+                    index.add(&record);
+                    Ok(())
+                },
+            );
+            match read {
+                Ok(()) => index.store(&self.storage, cluster, name).map_err(failed())?,
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        Error::if_any(errors)
+    }
+
+    fn scratch(&self) -> Result<ScratchDir> {
+        ScratchDir::below(match &self.storage {
+            Storage::Directory { path, .. } => path,
+            Storage::Bucket(_) => &self.scratch_dir,
+        })
     }
 
     fn names(&self, cluster: &str) -> Result<Vec<String>> {
@@ -177,22 +235,19 @@ impl<'a> AuditArchive<'a> {
             );
         }
         skip_archived(client, ArchivedFile::of_chain(names, &prefix), &mut status)?;
-        let scratch = ScratchDir::below(match &self.storage {
-            Storage::Directory { path, .. } => path,
-            Storage::Bucket(_) => &self.scratch_dir,
-        })?;
+        let scratch = self.scratch()?;
         let (file, status) = export::export(client, status, &scratch.0)?;
         if status.last < status.first {
             return Ok(());
         }
-        let report = verify::verify_part(&self.trust, &file, |_| {})?;
-        let name = format!(
-            "{cluster}/{prefix}{:012}_{:012}_{}.audit",
-            report.first,
-            report.last,
-            short(&report.end.hash)
-        );
+        let mut index = IndexBuilder::new(&scratch.0);
+        let report = verify::verify_part(&self.trust, &file, |record| index.add(record))?;
+        let (first, last, hash) = (report.first, report.last, short(&report.end.hash));
+        let file_name = format!("{prefix}{first:012}_{last:012}_{hash}.audit");
+        let name = format!("{cluster}/{file_name}");
         self.store(&file, &name, &report)?;
+        // The next round tries again, and warns.
+        let _ = index.store(&self.storage, cluster, &file_name);
         self.progress.line(format_args!("{}: verified", self.location.join(&name)));
         self.progress
             .push("files", verify::file_facts(self.location.join(&name).to_string(), &report));
@@ -235,9 +290,9 @@ pub(crate) struct ArchivedFile<'a> {
     pub(crate) hsm_id: &'a str,
     /// As [`short`] gives its id.
     pub(crate) chain: &'a str,
-    first: u64,
-    last: u64,
-    hash: &'a str,
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+    pub(crate) hash: &'a str,
 }
 
 impl<'a> ArchivedFile<'a> {

@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 pub mod archive;
+mod archive_index;
 pub mod export;
 mod export_file;
 pub mod keys;

@@ -61,6 +61,9 @@ pub(crate) fn run(options: KeysOptions) -> Result {
         (options.cbom, ExportFormat::Cbom),
     ];
     let format = formats.into_iter().find_map(|(is_chosen, format)| is_chosen.then_some(format));
+    for (option, period_ms) in [("--unused", options.unused), ("--expiring", options.expiring)] {
+        period_ms.inspect(|it| strongroom_cli::repeat_period(option, it / 1000));
+    }
     let request = ListKeys {
         deleted: options.deleted,
         text: options.label.unwrap_or_default(),
@@ -74,8 +77,11 @@ pub(crate) fn run(options: KeysOptions) -> Result {
     let region = options.region.region_for_client()?;
     let client = connect(&region)?;
     let mut inventory = KeyInventory::open(&client, request, options.allow_gaps)?;
-    let mut writer =
-        KeyWriter::new(BufWriter::new(io::stdout().lock()), format.unwrap_or(ExportFormat::Table));
+    let mut writer = KeyWriter::new(
+        BufWriter::new(io::stdout().lock()),
+        format.unwrap_or(ExportFormat::Table),
+        client.info().cluster_id,
+    );
     let shows_progress = io::stderr().is_terminal() && !io::stdout().is_terminal();
     let mut has_uncertain_row = false;
     while let Some(rows) = inventory.next_page()? {

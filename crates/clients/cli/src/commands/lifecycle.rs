@@ -27,6 +27,7 @@ pub(super) fn policy(session: &mut Session, command: &DeletionPolicyCommand) -> 
     let keep_seconds = match *command {
         DeletionPolicyCommand::Show => session.cluster_info()?.keep_deleted_seconds,
         DeletionPolicyCommand::Set { keep: keep_seconds, .. } => {
+            times::repeat_period("--keep", keep_seconds);
             session.set_deletion_policy(SetDeletionPolicy { keep_seconds })?;
             keep_seconds
         }

@@ -26,6 +26,7 @@ pub(crate) mod request_words;
 pub(crate) mod requests;
 pub(crate) mod rescue;
 mod review;
+mod review_input;
 pub(crate) mod rules;
 mod security_domain;
 mod signing_key;

@@ -258,7 +258,7 @@ fn user_change(operation: &Operation) -> Option<String> {
             let age = if it.max_age_seconds == 0 {
                 "none".to_owned()
             } else {
-                times::period_shown(it.max_age_seconds)
+                times::period_in_words(it.max_age_seconds)
             };
             format!(
                 "lets {who} {right} {} without a password (maximum age: {age})",
@@ -374,7 +374,7 @@ fn cluster_change(operation: &Operation) -> Option<String> {
             "makes deletions final at once".to_owned()
         }
         Operation::SetDeletionPolicy(it) => {
-            format!("keeps deleted keys for {}", times::period_shown(it.keep_seconds))
+            format!("keeps deleted keys for {}", times::period_in_words(it.keep_seconds))
         }
         _ => return None,
     })
@@ -564,7 +564,7 @@ fn rules(rules: &SetKeyRules) -> String {
         or_none("expiry", *expires_ms, times::shown),
         or_none("limit of uses", *uses_max, |uses| uses.to_string()),
         rate.map(|it| format!("limit of {} uses in {} s (0 is no limit)", it.uses, it.seconds)),
-        or_none("automatic rotation", *rotate_every_s, times::period_shown),
+        or_none("automatic rotation", *rotate_every_s, times::period_in_words),
     ];
     let tags = tags.iter().map(|(name, value)| format!("tag {name:?}={value:?}"));
     join(

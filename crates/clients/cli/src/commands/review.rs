@@ -1,17 +1,15 @@
 //! Shows an approver what it is about to sign, decoded from those very bytes, and asks.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::path::Path;
 
 use prost::Message;
-use strongroom_crypto::{Hash, Hasher};
+use strongroom_crypto::Hash;
 use strongroom_files::{escape, hex};
-use strongroom_pki::SignedContent;
 use strongroom_wire::frame::FrameMessage as _;
-use strongroom_wire::limits::REQUEST_CONTENT_BYTES_MAX;
-use strongroom_wire::message::{Request, RequestInput, RequestStatement};
+use strongroom_wire::message::{CONTENT_DETAIL, Request, RequestStatement};
 
-use super::{PasswordPrompt, files, request_words, users};
+use super::{PasswordPrompt, request_words, review_input, users};
 use crate::error::{Error, Result, bail, usage};
 use crate::grammar::SigningArgs;
 use crate::times;
@@ -37,7 +35,7 @@ impl ApprovalReview {
         let Request { operation, access, .. } =
             decode_exactly(&statement.operation, Request::from_payload, Request::to_payload)?;
         let (input, input_facts) = match (&statement.input, data) {
-            (Some(input), _) => describe_input(input, &statement.nonce, data)?,
+            (Some(input), _) => review_input::describe(input, &statement, data)?,
             (None, Some(_)) => bail!("The request has no data to compare with --data"),
             (None, None) => Default::default(),
         };
@@ -73,7 +71,8 @@ impl ApprovalReview {
             add("key", format!("{:#018x}: {}", key.handle, request_words::key_facts(key)))
         });
         access.iter().for_each(|access| add("new key", request_words::access(access)));
-        statement.details.iter().for_each(|detail| add("note", detail.clone()));
+        let notes = statement.details.iter().filter(|it| !it.starts_with(CONTENT_DETAIL));
+        notes.for_each(|detail| add("note", detail.clone()));
         facts.extend(input_facts);
         Ok((
             Self {
@@ -129,114 +128,8 @@ fn decode_exactly<M>(
     decode(bytes).ok().filter(|message| encode(message) == bytes).ok_or_else(unknown)
 }
 
-fn unknown() -> Error {
+pub(super) fn unknown() -> Error {
     usage!(
         "The request is damaged, or has parts that this version can't show: get it again, or upgrade cloudhsm-cli"
-    )
-}
-
-/// A name for an operation's data, and the facts about it.
-fn describe_input(
-    input: &RequestInput,
-    nonce: &[u8],
-    data: Option<&Path>,
-) -> Result<(String, Vec<(String, String)>)> {
-    let (content, salt) = (&input.content[..], if input.is_salted { nonce } else { &[] });
-    if !content.is_empty() && Hash::Sha256.digest(content) != input.sha256 {
-        return Err(unknown());
-    }
-    let mut facts = Vec::new();
-    let (mut name, mut signed) = (format!("{} bytes that you can't see", input.bytes), None);
-    if input.is_digest {
-        name = "a digest of something that you can't see".to_owned();
-    }
-    if content.is_empty() {
-        let kind = if input.is_salted { "salted SHA-256" } else { "SHA-256" };
-        facts.push(("data".to_owned(), format!("only its {kind} is here: {}", hex(&input.sha256))));
-    } else if input.is_digest {
-        facts.push(("digest".to_owned(), hex(content)));
-    } else {
-        signed = Some(SignedContent::parse(content).ok_or_else(unknown)?);
-    }
-    match data {
-        Some(path) => {
-            let (words, start) = compare(path, input, salt)?;
-            name = format!("the {words} {:?}", path.display());
-            signed = signed.or_else(|| SignedContent::parse(&start).filter(|_| input.is_digest));
-            facts.push(("checked".to_owned(), format!("the data is {name}")));
-        }
-        None if signed.is_none() => {
-            facts.push((
-                "NOT checked".to_owned(),
-                "get the data from the requester, and give it with --data FILE".to_owned(),
-            ));
-        }
-        None => {}
-    }
-    if let Some(SignedContent { kind, fields }) = signed {
-        let field =
-            |wanted: &str| fields.iter().find(|(name, _)| name == wanted).map(|(_, value)| value);
-        let is_ca = fields.iter().any(|(name, value)| {
-            (name == "CA" && value.starts_with("YES"))
-                || (name == "key usage" && value.contains("KeyCertSign"))
-        });
-        name = match field("subject") {
-            Some(subject) => format!("a {}{kind} for {subject}", if is_ca { "CA " } else { "" }),
-            None => format!("a {kind}"),
-        };
-        facts.extend(fields.into_iter().map(|(name, value)| (format!("{kind} {name}"), value)));
-    }
-    Ok((name, facts))
-}
-
-/// Fails unless the input is a file's content, or its digest. Returns which, in words, and the file's first
-/// bytes. It reads the file once, since that may be a pipe.
-fn compare(path: &Path, input: &RequestInput, salt: &[u8]) -> Result<(&'static str, Vec<u8>)> {
-    const HASHES: [(Hash, &str); 4] = [
-        (Hash::Sha224, "SHA-224 of"),
-        (Hash::Sha256, "SHA-256 of"),
-        (Hash::Sha384, "SHA-384 of"),
-        (Hash::Sha512, "SHA-512 of"),
-    ];
-    let is_form_of = |hash: Hash| {
-        [hash.len(), hash.len() + hash.digest_info_prefix().len()].contains(&input.content.len())
-    };
-    let mut digest = HASHES
-        .into_iter()
-        .find(|(hash, _)| input.is_digest && is_form_of(*hash))
-        .map(|(hash, name)| (Hasher::new(hash), name));
-    let (mut whole, mut start) = (Hasher::new(Hash::Sha256), Vec::new());
-    whole.update(salt);
-    files::for_each_block(path, |block| {
-        whole.update(block);
-        digest.iter_mut().for_each(|(hasher, _)| hasher.update(block));
-        _ = block
-            .take((REQUEST_CONTENT_BYTES_MAX + 1 - start.len()) as u64)
-            .read_to_end(&mut start);
-    })?;
-    if whole.finish() == input.sha256 {
-        if input.is_digest {
-            bail!(
-                "Nothing was signed: the key takes this file as a digest, which can be of anything. Give --data the file that it is the digest of"
-            );
-        }
-        return Ok(("content of", start));
-    }
-    if let Some((hasher, name)) = digest {
-        let (prefix, digest) = (hasher.hash().digest_info_prefix(), hasher.finish());
-        if input
-            .content
-            .strip_suffix(&digest[..])
-            .is_some_and(|rest| rest.is_empty() || rest == prefix)
-        {
-            return Ok((
-                name,
-                if start.len() > REQUEST_CONTENT_BYTES_MAX { Vec::new() } else { start },
-            ));
-        }
-    }
-    bail!(
-        "Nothing was signed: the request is for other data than {}, or its SHA-2 digest",
-        path.display()
     )
 }

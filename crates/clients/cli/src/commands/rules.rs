@@ -66,6 +66,7 @@ pub(super) fn untag(session: &mut Session, args: &UntagArgs) -> Result<Value> {
 }
 
 pub(super) fn set_rotation(session: &mut Session, args: &RotationArgs) -> Result<Value> {
+    times::repeat_period("--every", args.every);
     let rotate_every_s = Some(args.every);
     let handle =
         set(session, &args.filter, SetKeyRules { rotate_every_s, ..SetKeyRules::default() })?;

@@ -1,6 +1,6 @@
 //! An approver's private key: in a file, or in a PKCS#11 token.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
@@ -13,7 +13,7 @@ use cryptoki_sys::{CKM_ECDSA, CKM_EDDSA, CKM_RSA_PKCS, CKM_RSA_PKCS_PSS};
 use der::Decode;
 use der::asn1::OctetStringRef;
 use strongroom_crypto::{Curve, Hash, Key, KeyKind, Params, Scheme, mechanism};
-use strongroom_token::{KeyUri, find_token, search_template};
+use strongroom_token::{KeyUri, find_token, finish_signature, search_template};
 use strongroom_vault::{quorum, requests};
 
 use super::PasswordPrompt;
@@ -42,6 +42,7 @@ enum PrivateKey {
 }
 
 struct TokenKey {
+    module: PathBuf,
     session: Session,
     handle: ObjectHandle,
     /// If the key asks for the PIN with each signature, as PIV's signing key does.
@@ -89,9 +90,7 @@ impl SigningKey {
             PrivateKey::File(key) => {
                 sign_in_memory(key, kind, &data).map_err(|error| usage!("Cannot sign: {error}"))?
             }
-            PrivateKey::Token(key) => {
-                key.sign(kind, &data, message).map_err(token_error("cannot sign"))?
-            }
+            PrivateKey::Token(key) => key.sign(kind, &data).map_err(token_error("cannot sign"))?,
         };
         let verify = if is_token { quorum::is_signed } else { requests::is_signed };
         if !verify(&self.public_key, message, &signature) {
@@ -181,34 +180,29 @@ impl TokenKey {
             attribute(&session, handle, AttributeType::AlwaysAuthenticate),
             Some(Attribute::AlwaysAuthenticate(true))
         );
-        Ok((public, Self { session, handle, repeated_pin: asks_again.then_some(pin) }))
+        Ok((
+            public,
+            Self { module: uri.module, session, handle, repeated_pin: asks_again.then_some(pin) },
+        ))
     }
 
-    /// Signs `data`, which is what the mechanism `kind` needs of `message`.
-    fn sign(&self, kind: u64, data: &[u8], message: &[u8]) -> cryptoki::error::Result<Vec<u8>> {
-        let pss = PkcsPssParams {
-            hash_alg: MechanismType::SHA256,
-            mgf: PkcsMgfType::MGF1_SHA256,
-            s_len: 32.into(),
-        };
-        let eddsa = || Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure));
-        let (plain, hashing) = match kind {
-            CKM_RSA_PKCS => (Mechanism::RsaPkcs, Mechanism::Sha256RsaPkcs),
-            CKM_RSA_PKCS_PSS => (Mechanism::RsaPkcsPss(pss), Mechanism::Sha256RsaPkcsPss(pss)),
-            CKM_ECDSA if data.len() == Hash::Sha384.len() => {
-                (Mechanism::Ecdsa, Mechanism::EcdsaSha384)
-            }
-            CKM_ECDSA => (Mechanism::Ecdsa, Mechanism::EcdsaSha256),
-            _ => (eddsa(), eddsa()),
+    fn sign(&self, kind: u64, data: &[u8]) -> cryptoki::error::Result<Vec<u8>> {
+        let mechanism = match kind {
+            CKM_RSA_PKCS => Mechanism::RsaPkcs,
+            CKM_RSA_PKCS_PSS => Mechanism::RsaPkcsPss(PkcsPssParams {
+                hash_alg: MechanismType::SHA256,
+                mgf: PkcsMgfType::MGF1_SHA256,
+                s_len: 32.into(),
+            }),
+            CKM_ECDSA => Mechanism::Ecdsa,
+            _ => Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure)),
         };
         let Some(pin) = &self.repeated_pin else {
-            return self.session.sign(&plain, self.handle, data);
+            return self.session.sign(&mechanism, self.handle, data);
         };
-        // The login must follow C_SignInit. Then `cryptoki` has only the calls in parts, which need a mechanism that hashes.
-        self.session.sign_init(&hashing, self.handle)?;
+        self.session.sign_init(&mechanism, self.handle)?;
         self.session.login(UserType::ContextSpecific, pin.as_ref())?;
-        self.session.sign_update(message)?;
-        self.session.sign_final()
+        finish_signature(&self.module, &self.session, data)
     }
 }
 

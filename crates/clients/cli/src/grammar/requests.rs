@@ -31,6 +31,8 @@ impl RequestArgs {
             reason,
             lifetime_seconds: self.request_expires.unwrap_or(0),
             id: None,
+            is_of_program: false,
+            only_finds: false,
         };
         let wait = self.wait.then_some(crate::commands::requests::print_waiting as fn(&str));
         CallOptions { intent: self.request.clone().map(intent), wait, ..CallOptions::default() }

@@ -11,6 +11,7 @@ use strongroom_wire::message::{ListRequests, Operation, Outcome, Request, Reques
 use strongroom_wire::wipe::Wiped;
 
 use super::{Client, ClientState};
+use crate::lock::lock;
 use crate::pkcs11::{CKR_DEVICE_ERROR, CKR_FUNCTION_FAILED, CKR_KEY_FUNCTION_NOT_PERMITTED};
 use crate::{CallOptions, Error, UnexpectedReply};
 
@@ -48,6 +49,7 @@ impl ClientState {
             ));
         };
         let program = std::env::current_exe().unwrap_or_default();
+        let is_new = request.intent.is_none();
         request.intent.get_or_insert(Box::new(RequestIntent {
             reason: format!(
                 "{:.200} through {:.100}",
@@ -57,11 +59,13 @@ impl ClientState {
             // The request ends when the program gives up, so that nobody approves it in vain.
             lifetime_seconds: u32::try_from(wait.as_secs()).unwrap_or(u32::MAX),
             id: Some(0),
+            is_of_program: true,
+            only_finds: false,
         }));
-        let result = self.request_and_wait(
-            request,
-            |line| tracing::warn!(target: APPROVAL_LOG_TARGET, "{line}"),
-        );
+        let notify = |line: &str| tracing::warn!(target: APPROVAL_LOG_TARGET, "{line}");
+        let deadline = deadline(request);
+        let result = (is_new.then(|| self.take_over(request, notify, deadline)).flatten())
+            .unwrap_or_else(|| self.request_until(request, notify, deadline));
         self.approved_calls.fetch_add(u64::from(result.is_ok()), Ordering::Relaxed);
         match result {
             Err(Error::Hsm { message, .. }) if message == QUORUM_FAILED => {
@@ -71,21 +75,61 @@ impl ClientState {
         }
     }
 
+    /// Waits for the request of an earlier run with the same operation. `None` if the caller is to go on: with that request
+    /// if it is decided, else with a new one.
+    fn take_over(
+        &self,
+        request: &mut Request,
+        notify: fn(&str),
+        deadline: Instant,
+    ) -> Option<Result<Option<Outcome>, Error>> {
+        let set = |request: &mut Request, id, only_finds| {
+            request.intent.iter_mut().for_each(|it| (it.id, it.only_finds) = (id, only_finds));
+        };
+        set(request, None, true);
+        let found = self.request(request);
+        set(request, Some(0), false);
+        let (id, message) = match found {
+            Err(Error::Pending { id, message }) => (id, message),
+            // An HSM of version 0.5.0 runs the operation if it has an approved request.
+            Ok(outcome) => return Some(Ok(outcome)),
+            Err(_) => return None,
+        };
+        let _waiting = AwaitedRequest::new(self, id)?;
+        notify(&waiting_line(&message, id));
+        match self.wait_for_decision(id, deadline) {
+            // The earlier run may still be alive, and then the approval is its own.
+            Ok(()) => std::thread::sleep(3 * POLL_INTERVAL),
+            Err(Error::Hsm { status: CKR_FUNCTION_FAILED, .. }) => return None,
+            Err(error) => return Some(Err(error)),
+        }
+        set(request, Some(id), false);
+        None
+    }
+
     /// Runs a request that has an intent, and again when its quorum request is approved or denied.
     pub(crate) fn request_and_wait(
         &self,
         request: &mut Request,
         notify: fn(&str),
     ) -> Result<Option<Outcome>, Error> {
-        let seconds = request.intent.as_ref().map(|it| it.lifetime_seconds).filter(|it| *it > 0);
-        let deadline =
-            Instant::now() + Duration::from_secs(seconds.unwrap_or(REQUEST_SECONDS_DEFAULT).into());
+        let deadline = deadline(request);
+        self.request_until(request, notify, deadline)
+    }
+
+    fn request_until(
+        &self,
+        request: &mut Request,
+        notify: fn(&str),
+        deadline: Instant,
+    ) -> Result<Option<Outcome>, Error> {
         loop {
             let (id, message) = match self.request(request) {
                 Err(Error::Pending { id, message }) => (id, message),
                 result => return result,
             };
-            notify(&format!("{message}: waiting for `strongroom approve {id} --sign-with KEY`"));
+            let _waiting = AwaitedRequest::new(self, id);
+            notify(&waiting_line(&message, id));
             // If an HSM spends it and dies before it replies, the next one files a new request.
             request.intent.iter_mut().for_each(|intent| intent.id = Some(id));
             self.wait_for_decision(id, deadline)?;
@@ -118,6 +162,32 @@ impl ClientState {
     }
 }
 
+/// Marks a request that a thread of this client waits for, so that no other takes it over.
+struct AwaitedRequest<'a>(&'a ClientState, u32);
+
+impl<'a> AwaitedRequest<'a> {
+    /// `None` if it is marked already.
+    fn new(client: &'a ClientState, id: u32) -> Option<Self> {
+        let is_new = lock(&client.awaited_requests).insert(id);
+        is_new.then(|| Self(client, id))
+    }
+}
+
+impl Drop for AwaitedRequest<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.awaited_requests).remove(&self.1);
+    }
+}
+
+fn deadline(request: &Request) -> Instant {
+    let seconds = request.intent.as_ref().map(|it| it.lifetime_seconds).filter(|it| *it > 0);
+    Instant::now() + Duration::from_secs(seconds.unwrap_or(REQUEST_SECONDS_DEFAULT).into())
+}
+
+fn waiting_line(message: &str, id: u32) -> String {
+    format!("{message}: waiting for `strongroom approve {id} --sign-with KEY`")
+}
+
 /// PKCS#11 has only the code, so the log gets the message too.
 fn quorum_failed(cause: &str) -> Error {
     let message = format!("{QUORUM_FAILED}: {cause}");
@@ -125,8 +195,8 @@ fn quorum_failed(cause: &str) -> Error {
     Error::Hsm { status: CKR_KEY_FUNCTION_NOT_PERMITTED, message }
 }
 
-/// A copy of a message that a front hashes before it signs, kept while it may be a certificate, CRL or CSR. The front
-/// sends that in place of the digest, so that approvers can read it.
+/// A copy of a message that a front hashes before it signs, kept while it may be a certificate, CRL, CSR or CMS
+/// attributes. The front sends that in place of the digest, so that approvers can read it.
 #[derive(Clone, Default)]
 pub struct MessageCopy(Option<Wiped>);
 
@@ -138,10 +208,11 @@ impl MessageCopy {
 
     /// Adds a part of the message.
     pub fn update(&mut self, part: &[u8]) {
-        const DER_SEQUENCE: u8 = 0x30;
+        const DER_SEQUENCE_OR_SET: [u8; 2] = [0x30, 0x31];
         let Some(message) = &mut self.0 else { return };
-        let is_sequence = message.first().or(part.first()).is_none_or(|tag| *tag == DER_SEQUENCE);
-        if is_sequence && message.len() + part.len() <= REQUEST_CONTENT_BYTES_MAX {
+        let first = message.first().or(part.first());
+        let may_be_der = first.is_none_or(|tag| DER_SEQUENCE_OR_SET.contains(tag));
+        if may_be_der && message.len() + part.len() <= REQUEST_CONTENT_BYTES_MAX {
             message.append(part);
         } else {
             self.0 = None;

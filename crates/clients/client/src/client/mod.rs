@@ -151,6 +151,8 @@ pub(crate) struct ClientState {
     /// The version of the topology that was last asked for.
     topology: AtomicU64,
     approved_calls: AtomicU64,
+    /// The quorum requests that threads wait for.
+    awaited_requests: Mutex<std::collections::BTreeSet<u32>>,
     /// Lets only one thread fetch the topology.
     pub(crate) topology_lock: Mutex<()>,
     /// Identifies this process. A forked child gets a new one.
@@ -216,6 +218,7 @@ impl Client {
             origin: Instant::now(),
             topology: AtomicU64::new(0),
             approved_calls: AtomicU64::new(0),
+            awaited_requests: Mutex::default(),
             topology_lock: Mutex::new(()),
             program: options.program,
             client_id,

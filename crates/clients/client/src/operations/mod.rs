@@ -132,6 +132,8 @@ operations! {
         insert_masked(InsertMasked) -> Option<u64>;
         list_keys(ListKeys) -> KeysReply;
         last_uses(LastUses) -> LastUsesReply;
+        record_refusal(RecordRefusal) -> ();
+        read_access_records(ReadAccessRecords) -> AccessRecordsReply;
         list_deleted_keys(ListDeletedKeys) -> DeletedKeysReply;
         undelete_keys(UndeleteKeys) -> ();
         purge_keys(PurgeKeys) -> ();

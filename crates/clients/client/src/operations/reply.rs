@@ -80,6 +80,7 @@ replies! {
     FoundReply: Found(reply) => reply;
     HsmInfoReply: HsmInfo(reply) => reply;
     KeyInfoReply: KeyInfo(reply) => reply;
+    AccessRecordsReply: AccessRecords(reply) => reply;
     KeyPartsReply: KeyParts(reply) => reply;
     LoginReply: Login(reply) => reply;
     MaskedReply: Masked(reply) => reply;

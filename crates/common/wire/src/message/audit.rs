@@ -156,6 +156,29 @@ pub struct PruneAudit {
     pub hash: Vec<u8>,
 }
 
+/// Logs a request that the client has refused without asking an HSM. The log names the client's user, and the request's caller.
+#[derive(Clone, PartialEq, Message)]
+pub struct RecordRefusal {
+    /// For a gateway: the name of its protocol's error. If it is empty, the refusal is logged as a use of `handle`.
+    #[prost(string, tag = "1")]
+    pub error: String,
+    /// For a gateway: the records of the keys that the request was about.
+    #[prost(string, repeated, tag = "2")]
+    pub records: Vec<String>,
+    /// The key.
+    #[prost(uint64, tag = "3")]
+    pub handle: u64,
+    /// The function of a use, as `docs/spec/audit.md` numbers it.
+    #[prost(uint32, tag = "4")]
+    pub function: u32,
+    /// CKM_…
+    #[prost(uint64, tag = "5")]
+    pub mechanism: u64,
+    /// CKR_…, not 0.
+    #[prost(uint32, tag = "6")]
+    pub status: u32,
+}
+
 /// How key uses are recorded, from now on. Needs an admin.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct SetAuditPolicy {

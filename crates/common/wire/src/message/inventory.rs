@@ -128,6 +128,28 @@ pub struct ListedKey {
     /// It stands for its whole key, as with [`ListKeys::whole_keys`].
     #[prost(bool, tag = "14")]
     pub is_main_part: bool,
+    /// [`ListKeys::text`] is exactly one of its key's names.
+    #[prost(bool, tag = "15")]
+    pub is_exact_match: bool,
+}
+
+/// Reads the gateway's records that decide who may use a KMS key or KMIP object, for an admin or an auditor.
+#[derive(Clone, PartialEq, Message)]
+pub struct ReadAccessRecords {
+    /// A part of the key.
+    #[prost(uint64, tag = "1")]
+    pub handle: u64,
+    /// Only records whose names sort after this one.
+    #[prost(string, tag = "2")]
+    pub after: String,
+}
+
+/// Answer to [`ReadAccessRecords`].
+#[derive(Clone, PartialEq, Message)]
+pub struct AccessRecordsReply {
+    /// Each is the message `access_record` of an inventory, as `docs/spec/audit.md` has it. There are none after the last.
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    pub records: Vec<Vec<u8>>,
 }
 
 /// Asks one HSM when keys were last used. Only it knows its own uses of the last hour, so ask every member. A crypto

@@ -122,7 +122,7 @@ pub struct Request {
     /// The operation.
     #[prost(
         oneof = "Operation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 170, 210, 220, 221, 222, 223, 224, 225, 226, 227, 228, 229, 240, 250, 251, 252, 253, 254, 255, 256, 257, 258, 259, 260, 261, 262, 263, 264, 265, 270, 271, 272, 273"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 170, 210, 220, 221, 222, 223, 224, 225, 226, 227, 228, 229, 240, 250, 251, 252, 253, 254, 255, 256, 257, 258, 259, 260, 261, 262, 263, 264, 265, 266, 267, 270, 271, 272, 273"
     )]
     pub operation: Option<Operation>,
 }
@@ -454,6 +454,12 @@ pub enum Operation {
     /// When were these keys last used?
     #[prost(message, tag = "265")]
     LastUses(LastUses),
+    /// Logs a refusal that a client has decided by itself.
+    #[prost(message, tag = "266")]
+    RecordRefusal(RecordRefusal),
+    /// Reads the records that decide who may use a gateway's key.
+    #[prost(message, tag = "267")]
+    ReadAccessRecords(ReadAccessRecords),
     /// What belongs to this key?
     #[prost(message, tag = "270")]
     KeyParts(KeyParts),
@@ -486,7 +492,7 @@ pub struct Reply {
     /// The answer. Empty if there is nothing to say but the status.
     #[prost(
         oneof = "Outcome",
-        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142, 223, 226, 240, 251, 254, 258, 264, 265, 270"
+        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142, 223, 226, 240, 251, 254, 258, 264, 265, 267, 270"
     )]
     pub outcome: Option<Outcome>,
     /// If `status` is not 0: whether a retry may succeed.
@@ -630,6 +636,9 @@ pub enum Outcome {
     /// Answer to [`LastUses`].
     #[prost(message, boxed, tag = "265")]
     LastUses(Box<LastUsesReply>),
+    /// Answer to [`ReadAccessRecords`].
+    #[prost(message, tag = "267")]
+    AccessRecords(AccessRecordsReply),
     /// A key's parts.
     #[prost(message, tag = "270")]
     KeyParts(KeyPartsReply),

@@ -17,7 +17,18 @@ pub struct RequestIntent {
     /// The only request to use; 0 files a new one. Absent: any of the user's requests for this operation.
     #[prost(uint32, optional, tag = "3")]
     pub id: Option<u32>,
+    /// A program's library files it, and waits for it. At the user's limit, a new request displaces such a one.
+    #[prost(bool, tag = "4")]
+    pub is_of_program: bool,
+    /// Files nothing and runs nothing. The reply names a program's earlier request for this operation, if there is one.
+    #[prost(bool, tag = "5")]
+    pub only_finds: bool,
 }
+
+/// The detail of a statement whose intent [`RequestIntent::is_of_program`]. Older approvers would refuse a new field.
+pub const PROGRAM_DETAIL: &str = "a program has filed this, and may have ended since";
+/// Begins a detail that has, in hexadecimal, an input that approvers of version 0.5.0 would refuse as `content`.
+pub const CONTENT_DETAIL: &str = "the signed bytes are ";
 
 /// What approvers sign. The HSM writes all of it, but `reason`, labels and arguments are the requester's choice.
 #[derive(Clone, PartialEq, Message)]

@@ -266,6 +266,8 @@ operations! {
     ReadAudit: "", AUDIT, 0, Read, Unguarded, FULL_LOG;
     ListKeys: "", LOGGED_IN, 0, Read, Unguarded, FULL_LOG;
     LastUses: "", LOGGED_IN, 0, Read, Unguarded, FULL_LOG;
+    RecordRefusal: "", USER, 0, Read, Unguarded, NORMAL;
+    ReadAccessRecords: "", AUDIT, 0, Read, Unguarded, FULL_LOG;
     PruneAudit: "prune-audit", ADMIN, 0, LocalChange, Admins(Cluster), FULL_LOG;
     SetAuditPolicy: "set-audit-policy", ADMIN, 0, Change, Admins(Cluster), NORMAL;
 }

@@ -18,6 +18,7 @@ use strongroom_wire::appliance::VerifiedAppliance;
 use strongroom_wire::message::BindingInfo;
 use strongroom_wire::ownership::{KitOrigin, Ownership};
 
+use crate::audit::access_records::{access_record, records_after};
 use crate::audit::reading::refused;
 use crate::cluster::access::servers_from_before;
 use crate::connection::Connection;
@@ -39,6 +40,9 @@ impl Connection {
             (self.engine.host.seal().to_owned(), self.engine.identity.fips_mode);
         let cluster = ClusterInventory { seal, fips_mode, ..self.read_state(cluster) };
         self.record_page(InventoryPage { id, cluster: Some(cluster), ..InventoryPage::default() });
+        if with_keys {
+            self.record_access_records(id)?;
+        }
         let (mut next, mut pages) = (with_keys.then_some(Handle(0)), 0_usize);
         while let Some(after) = next {
             let objects: Vec<_> = self.read_state(|state| {
@@ -66,10 +70,41 @@ impl Connection {
                 page.keys.push(KeyEntry { algorithm: self.algorithm(&object), ..key });
             }
             self.record_page(InventoryPage { is_last: next.is_none(), ..page });
-            pages += 1;
-            if pages.is_multiple_of(QUEUED_PAGES_MAX) {
-                self.engine.host.audit_log_status(true).map_err(refused)?;
+            self.limit_queue(&mut pages)?;
+        }
+        Ok(())
+    }
+
+    fn record_access_records(&mut self, id: u32) -> Result<(), Error> {
+        let owners = self.read_state(|state| Vec::from_iter(state.users().map(|user| user.id)));
+        let mut pages = 0_usize;
+        for owner in owners {
+            let mut next = Some(String::new());
+            while let Some(after) = next.take() {
+                let mut page = InventoryPage { id, ..InventoryPage::default() };
+                self.read_state(|state| {
+                    for record in records_after(state, owner, "", &after).take(PAGE_OBJECTS) {
+                        next = Some(record.name.clone());
+                        page.access_records.extend(access_record(state, record));
+                        if page.encoded_len() >= PAGE_BYTES_ENOUGH {
+                            break;
+                        }
+                    }
+                });
+                if !page.access_records.is_empty() {
+                    self.record_page(page);
+                    self.limit_queue(&mut pages)?;
+                }
             }
+        }
+        Ok(())
+    }
+
+    /// Counts a recorded page, and waits for the disk after many.
+    fn limit_queue(&self, pages: &mut usize) -> Result<(), Error> {
+        *pages += 1;
+        if pages.is_multiple_of(QUEUED_PAGES_MAX) {
+            self.engine.host.audit_log_status(true).map_err(refused)?;
         }
         Ok(())
     }

@@ -295,6 +295,9 @@ fn describe(
         is_ambiguous: key.object.is_ambiguous(),
         is_main_part: is_main_part(state, key),
         is_disabled: key.holder.is_some_and(|record| record.content.disabled),
+        is_exact_match: !filter.text.is_empty()
+            && (state.key_names(state.key_of(key.object.handle)))
+                .any(|name| name == filter.request.text.as_bytes()),
         ..ListedKey::default()
     };
     Some(FoundKey { position, object: key.object.clone(), entry, listed })

@@ -1,5 +1,6 @@
 //! The audit log: recording key uses, reading and pruning it, and what follows from it about each key.
 
+mod access_records;
 mod coverage;
 pub(crate) mod inventory;
 mod key_list;

@@ -1,19 +1,27 @@
-//! Logs the changes that the engine refuses before they reach the cluster's log, at a limited rate.
+//! Logs the refusals that have no entry in the cluster's log, at a limited rate: the engine's own, and those of its clients.
 
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use cryptoki_sys::CKA_TOKEN;
-use strongroom_audit::records::ChangeRecord;
-use strongroom_vault::Handle;
+use cryptoki_sys::{CKA_TOKEN, CKR_ACTION_PROHIBITED};
+use strongroom_audit::records::{ChangeRecord, REFUSE_REQUEST};
 use strongroom_vault::limits::USER_NAME_CHARS_MAX;
+use strongroom_vault::user_records::key_id;
+use strongroom_vault::{Action, Handle, Refusal};
+use strongroom_wire::limits::{CALLER_TEXT_BYTES_MAX, USER_RECORD_NAME_BYTES_MAX};
 use strongroom_wire::message::table::OperationKind;
-use strongroom_wire::message::{CreateObject, GenerateKey, Operation, Retry, Template};
+use strongroom_wire::message::{
+    CreateObject, GenerateKey, Operation, RecordRefusal, Retry, Template,
+};
 
+use crate::audit::KeyOperation;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::lock;
 
 const LOGGED_REFUSALS_PER_SECOND: u32 = 16;
+/// The keys that one refused request names.
+const REFUSED_KEYS_MAX: usize = 8;
 
 /// Counts the refusals of the current second.
 #[derive(Default)]
@@ -27,8 +35,8 @@ struct RefusalCounts {
 }
 
 impl RefusalLimiter {
-    /// `None` if this refusal is one too many; else the number of such refusals before it.
-    pub(crate) fn admit(&self, monotonic_ms: u64) -> Option<u64> {
+    /// `None` if this refusal is one too many; else a record that says what the limit has left out.
+    pub(crate) fn admit(&self, monotonic_ms: u64) -> Option<ChangeRecord> {
         let mut counts = lock(&self.0);
         if counts.second != monotonic_ms / 1000 {
             (counts.second, counts.logged) = (monotonic_ms / 1000, 0);
@@ -38,7 +46,11 @@ impl RefusalLimiter {
             return None;
         }
         counts.logged += 1;
-        Some(std::mem::take(&mut counts.unlogged))
+        Some(ChangeRecord {
+            unlogged_refusals: std::mem::take(&mut counts.unlogged),
+            is_at_rate_limit: counts.logged == LOGGED_REFUSALS_PER_SECOND,
+            ..ChangeRecord::default()
+        })
     }
 }
 
@@ -100,14 +112,42 @@ impl Connection {
             return;
         }
         let now_ms = self.engine.running_clock.monotonic_ms();
-        let Some(unlogged_refusals) = self.engine.refused_changes.admit(now_ms) else { return };
+        let Some(admitted) = self.engine.refused_changes.admit(now_ms) else { return };
         self.event(ChangeRecord {
             command: attempt.command.to_owned(),
             handles: Vec::from_iter(attempt.handle),
             target_user: attempt.target_user,
             result: error.ckr(),
-            unlogged_refusals,
-            ..ChangeRecord::default()
+            ..admitted
         });
+    }
+
+    /// Logs a refusal that a gateway or a PKCS#11 library has decided by itself.
+    pub(crate) fn record_clients_refusal(&mut self, refusal: RecordRefusal) -> Result<(), Error> {
+        let RecordRefusal { mut error, records, handle, function, mechanism, status } = refusal;
+        self.may(&Action::KeepRecords)?;
+        if error.is_empty() {
+            let function = u8::try_from(function).ok().and_then(KeyOperation::from_byte);
+            let Some(function) = function.filter(|_| status != 0) else {
+                return Err(Error::arguments("a refused use needs a function and a status"));
+            };
+            let refused: Result<(), _> = Err(Refusal::new(status.into(), "refused").into());
+            // It returns the error that it was given.
+            let _ = self.record(function, handle, mechanism, refused);
+            return Ok(());
+        }
+        let now_ms = self.engine.running_clock.monotonic_ms();
+        let Some(admitted) = self.engine.refused_requests.admit(now_ms) else { return Ok(()) };
+        error.truncate(error.floor_char_boundary(CALLER_TEXT_BYTES_MAX));
+        let names = records.iter().filter(|name| name.len() <= USER_RECORD_NAME_BYTES_MAX);
+        let ids = names.filter_map(|name| key_id(name)).take(REFUSED_KEYS_MAX);
+        self.event(ChangeRecord {
+            command: REFUSE_REQUEST.to_owned(),
+            key_ids: Vec::from_iter(BTreeSet::from_iter(ids.map(str::to_owned))),
+            error,
+            result: CKR_ACTION_PROHIBITED,
+            ..admitted
+        });
+        Ok(())
     }
 }

@@ -15,12 +15,14 @@ mod statement;
 
 use std::collections::BTreeSet;
 
+use prost::Message as _;
 use strongroom_vault::guard::{AttackGuard, is_enforced};
 use strongroom_vault::level::HAS_QUORUM_REQUESTS;
+use strongroom_vault::limits::REQUESTS_PER_USER_MAX;
 use strongroom_vault::requests::{QuorumRequest, QuorumScope, RequestCommand};
-use strongroom_vault::{Command, Handle, Outcome};
+use strongroom_vault::{Command, Handle, Outcome, Refusal};
 use strongroom_wire::limits::{REQUEST_REASON_BYTES_MAX, REQUEST_SECONDS_MAX};
-use strongroom_wire::message::{Operation, RequestIntent};
+use strongroom_wire::message::{Operation, PROGRAM_DETAIL, RequestIntent, RequestStatement, Retry};
 
 use self::arguments::BoundArguments;
 use crate::connection::Connection;
@@ -130,8 +132,16 @@ impl Connection {
     ) -> Result<Command, Error> {
         self.require_level(HAS_QUORUM_REQUESTS)?;
         let keys = self.argument_keys()?;
-        let Some((request, missing)) = self.matching_request(scopes, &keys)? else {
+        let found = self.matching_request(scopes, &keys)?;
+        if self.requested()?.intent.only_finds {
+            let Some((request, missing)) = found else {
+                return Err(Refusal::no_such_request(0).into());
+            };
+            return Err(Error::Pending { id: request.id, missing });
+        }
+        let Some((request, missing)) = found else {
             let terms = self.new_terms(scopes, &keys, &command)?;
+            self.displace_programs_request()?;
             // Without the operation's sequence: a retry must not take the filing for the operation itself.
             let Outcome::RequestFiled(id) =
                 self.step(self.actor(), RequestCommand::File(terms).into())?
@@ -153,6 +163,26 @@ impl Connection {
         Ok(Command::Requested { id: request.id, arguments_hash, command: Box::new(command) })
     }
 
+    /// At the user's limit, cancels its oldest request that a program has filed and nobody has signed. A program that was
+    /// killed can't do that.
+    fn displace_programs_request(&mut self) -> Result<(), Error> {
+        let displaced = self.view(|state, who| {
+            let own = Vec::from_iter(
+                state.quorum_requests().filter(|it| who.user() == Some(it.requester)),
+            );
+            // The vault displaces a denied one.
+            let is_full =
+                own.len() >= REQUESTS_PER_USER_MAX && own.iter().all(|it| it.denied_by.is_none());
+            let unsigned = own.into_iter().filter(|it| is_full && it.signed_by.is_empty());
+            Ok(unsigned.filter(|it| is_of_program(it)).map(|it| it.id).min())
+        })?;
+        match displaced.map(|id| self.step(self.actor(), RequestCommand::Cancel(id).into())) {
+            // Another call may have displaced the same one. The filing then says that the user is at its limit.
+            Some(Err(error)) if error.retry() != Retry::Never => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// Whether the running operation was filed as a request before.
     pub(crate) fn has_filed_request(&mut self) -> Result<bool, Error> {
         if self.request.requested.is_none() {
@@ -168,11 +198,13 @@ impl Connection {
         scopes: &BTreeSet<QuorumScope>,
         keys: &[VisibleObject],
     ) -> Result<Option<(QuorumRequest, u32)>, Error> {
-        let (now_ms, wanted) = ((self.engine.clock)(), self.requested()?.intent.id);
+        let RequestIntent { id: wanted, only_finds, .. } = self.requested()?.intent;
+        let now_ms = (self.engine.clock)();
         let mut candidates = self.view(|state, who| {
             let own = state.quorum_requests().filter(|it| {
                 (who.user() == Some(it.requester) || !is_enforced(AttackGuard::RequestRequester))
                     && wanted.is_none_or(|id| id == it.id)
+                    && (!only_finds || it.denied_by.is_none() && is_of_program(it))
                     && now_ms.max(state.time_ms()) < it.terms.expires_ms
             });
             Ok(Vec::from_iter(own.map(|it| (it.clone(), state.missing_approvals(it)))))
@@ -213,4 +245,9 @@ impl Connection {
             .as_deref_mut()
             .ok_or(Error::Bug("the operation came without a request"))
     }
+}
+
+fn is_of_program(request: &QuorumRequest) -> bool {
+    let statement = RequestStatement::decode(&*request.terms.statement);
+    statement.is_ok_and(|it| it.details.iter().any(|detail| detail == PROGRAM_DETAIL))
 }

@@ -12,7 +12,8 @@ use strongroom_vault::{AttributeFlags, Command, Handle, Object, Principal, State
 use strongroom_wire::frame::FrameMessage as _;
 use strongroom_wire::limits::{REQUEST_CONTENT_BYTES_MAX, REQUEST_SECONDS_DEFAULT};
 use strongroom_wire::message::{
-    Operation, RequestInput, RequestKey, RequestQuorum, RequestStatement,
+    CONTENT_DETAIL, Operation, PROGRAM_DETAIL, RequestInput, RequestKey, RequestQuorum,
+    RequestStatement,
 };
 
 use super::RequestedOperation;
@@ -69,6 +70,9 @@ impl Connection {
                 "the requester has chosen the password, and so can log in with it".to_owned(),
             );
         }
+        details.extend(intent.is_of_program.then(|| PROGRAM_DETAIL.to_owned()));
+        let input =
+            arguments.input.map(|(data, kind)| describe_input(&data, kind, &salt, &mut details));
         let mut statement = RequestStatement {
             nonce: salt.to_vec(),
             created_ms,
@@ -78,7 +82,7 @@ impl Connection {
             user: arguments.user,
             operation: arguments.shown.to_payload(),
             arguments_hash: arguments_hash.to_vec(),
-            input: arguments.input.map(|(data, kind)| describe_input(&data, kind, &salt)),
+            input,
             keys: described,
             details,
             ..RequestStatement::default()
@@ -220,14 +224,22 @@ fn describe_key(state: &State, handle: u64, object: &Object) -> RequestKey {
     }
 }
 
-fn describe_input(data: &[u8], kind: InputKind, salt: &[u8]) -> RequestInput {
+fn describe_input(
+    data: &[u8],
+    kind: InputKind,
+    salt: &[u8],
+    details: &mut Vec<String>,
+) -> RequestInput {
+    let is_readable = kind == InputKind::SignedMessage
+        && data.len() <= REQUEST_CONTENT_BYTES_MAX
+        && SignedContent::parse(data).is_some();
     let is_shown = match kind {
         InputKind::Digest => data.len() <= DIGEST_BYTES_MAX,
-        InputKind::SignedMessage => {
-            data.len() <= REQUEST_CONTENT_BYTES_MAX && SignedContent::parse(data).is_some()
-        }
-        InputKind::Secret | InputKind::Public => false,
+        _ => is_readable && SignedContent::is_known_to_0_5_0(data),
     };
+    if is_readable && !is_shown && 2 * data.len() <= REQUEST_CONTENT_BYTES_MAX {
+        details.push(format!("{CONTENT_DETAIL}{}", hex(data)));
+    }
     let is_salted = !is_shown && kind != InputKind::Public;
     let mut hasher = Hasher::new(Hash::Sha256);
     hasher.update(if is_salted { salt } else { &[] });

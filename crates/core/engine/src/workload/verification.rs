@@ -94,7 +94,7 @@ impl Connection {
         };
         let checked_at = self.request.saw;
         let now_ms = self.engine.running_clock.monotonic_ms();
-        let unlogged = self.engine.refusals.admit(now_ms);
+        let unlogged = self.engine.refusals.admit(now_ms).map(|it| it.unlogged_refusals);
         if unlogged.is_none() {
             // All go on at the next full second, so that they share one read barrier.
             WaitCondition::new().wait(Duration::from_millis(1000 - now_ms % 1000), || false);

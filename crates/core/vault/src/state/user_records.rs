@@ -154,6 +154,18 @@ impl State {
         names.filter_map(|(_, id)| self.user_records.get(*id))
     }
 
+    /// A user's record by its name.
+    #[must_use]
+    pub fn user_record(&self, owner: UserId, name: &str) -> Option<&UserRecord> {
+        self.user_records.named(owner, name)
+    }
+
+    /// A record by its id.
+    #[must_use]
+    pub fn user_record_by_id(&self, id: Handle) -> Option<&UserRecord> {
+        self.user_records.get(id)
+    }
+
     /// Checks that a record has this version, or for 0 that it does not exist.
     ///
     /// # Errors

@@ -16,7 +16,9 @@ use strongroom_client::config::WorkloadCredential;
 use strongroom_client::pin::{token_user, user_and_password};
 use strongroom_client::pkcs11::CKR_USER_NOT_LOGGED_IN;
 use strongroom_client::{Call, CallOptions, Client, StoredPin, UnexpectedReply};
-use strongroom_wire::message::{Caller, Operation, Outcome, Personality, RecordVersion, Role};
+use strongroom_wire::message::{
+    Caller, Operation, Outcome, Personality, RecordRefusal, RecordVersion, Role,
+};
 use strongroom_wire::vendor::CKR_STRONGROOM_RECORD_CHANGED;
 use zeroize::Zeroizing;
 
@@ -38,6 +40,18 @@ pub trait Protocol: Default {
     fn error(cause: ClusterError) -> Self::Error;
     /// An error's message.
     fn message(error: &Self::Error) -> &str;
+    /// How the audit log takes an error; `None` if it is no refusal.
+    fn refusal(error: &Self::Error) -> Option<RefusalKind>;
+    /// Whether a record with this name is a key's.
+    fn is_key_record(name: &str) -> bool;
+}
+
+/// An error that is the caller's doing.
+pub struct RefusalKind {
+    /// Its name in the protocol.
+    pub name: &'static str,
+    /// Whether the caller lacks a right. That is logged even if the request names no key.
+    pub is_denial: bool,
 }
 
 /// Why a request has no answer from the cluster.
@@ -141,10 +155,11 @@ impl<P: Protocol> Cluster<P> {
                 validity,
                 session: Cell::new(0),
                 hsm_time_ms: Cell::new(0),
+                has_logged_refusal: Cell::new(false),
             };
             let result = request(&attempt);
             if attempt.validity.get() == AttemptValidity::Final {
-                return result;
+                return result.inspect_err(|error| attempt.log_refusal(error));
             }
             source = RecordSource::Fresh;
             // Writers that meet again and again spread out.
@@ -202,6 +217,8 @@ pub struct Attempt<'a, P> {
     session: Cell<u64>,
     /// The clock of the HSM that has answered its last read; 0 if unknown.
     pub hsm_time_ms: Cell<u64>,
+    /// Whether an HSM has refused a use or a change, which puts that in its audit log.
+    has_logged_refusal: Cell<bool>,
 }
 
 /// Whether an attempt's result may be given to the caller.
@@ -236,6 +253,22 @@ impl<P: Protocol> Attempt<'_, P> {
             self.set(AttemptValidity::Unconfirmed);
         }
         self.source == RecordSource::Cached
+    }
+
+    /// Has an HSM log a request that the gateway has refused to a known caller.
+    fn log_refusal(&self, error: &P::Error) {
+        let refusal = P::refusal(error).filter(|_| !self.has_logged_refusal.get());
+        let (Some(refusal), Some(caller)) = (refusal, self.caller.take()) else { return };
+        let names = self.read.take().into_iter().map(|record| record.name);
+        let records = Vec::from_iter(names.filter(|name| P::is_key_record(name)));
+        if records.is_empty() && !refusal.is_denial {
+            return;
+        }
+        let refusal =
+            RecordRefusal { error: refusal.name.to_owned(), records, ..RecordRefusal::default() };
+        let options = CallOptions { caller: Some(caller), ..CallOptions::default() };
+        // The refusal stands either way, and an HSM before version 0.6.0 does not know the operation.
+        let _ = self.cluster.client.call_with(0, Operation::RecordRefusal(refusal), options);
     }
 
     fn set(&self, validity: AttemptValidity) {
@@ -297,6 +330,9 @@ impl<P: Protocol> Call for Hsm<'_, P> {
             CallOptions { conditions: read.borrow().clone(), caller, ..CallOptions::default() };
         let result = cluster.client.call_with(session.get(), operation, options);
         cluster.used.fetch_or(is_use, Ordering::Relaxed);
+        if is_use {
+            attempt.has_logged_refusal.set(result.is_err());
+        }
         let is_stale = result.as_ref().is_err_and(|e| match e.ckr() {
             CKR_STRONGROOM_RECORD_CHANGED => true,
             // The client has tried a new login already.

@@ -26,6 +26,7 @@ use crate::credential::UserRights::{self, Full, ReadOnly, Use};
 use crate::error::{ErrorCode, INVALID_ARN, Result, UNSUPPORTED, bail, refuse};
 use crate::grant;
 use crate::request_context::RequestContext;
+use crate::spec::KeyUsage;
 pub(crate) use fixture::{KeyFixture, take_material_tag};
 pub(crate) use import::WRAPPING_ALGORITHMS;
 pub(crate) use keys::new_key;
@@ -115,6 +116,23 @@ pub(crate) fn actions() -> impl Iterator<Item = (String, bool)> {
     })
 }
 
+/// The actions that a key of this usage can be asked for, each with the least rights that include it.
+pub(crate) fn actions_on_key(usage: KeyUsage) -> impl Iterator<Item = (&'static str, UserRights)> {
+    let usage_of = |name: &str| match name {
+        "Sign" | "Verify" => KeyUsage::Sign,
+        "GenerateMac" | "VerifyMac" => KeyUsage::Mac,
+        "DeriveSharedSecret" => KeyUsage::Agree,
+        "Encapsulate" | "Decapsulate" => KeyUsage::Encapsulate,
+        _ => KeyUsage::Encrypt,
+    };
+    let rows = OPERATIONS.iter().filter(|row| row.name != "ReEncrypt");
+    let all =
+        rows.map(|row| (row.name, row.needs)).chain([("ReEncryptFrom", Use), ("ReEncryptTo", Use)]);
+    all.filter(move |(name, needs)| {
+        !NOT_ON_KEYS.contains(name) && (*needs != Use || usage_of(name) == usage)
+    })
+}
+
 type Handler = fn(&RequestContext<'_>) -> Result<DocumentBuilder>;
 
 pub(crate) struct Operation {
@@ -167,7 +185,7 @@ impl Operation {
             );
         }
         fixture::check_material_tag(ctx)?;
-        let output = (self.function)(ctx)?;
+        let output = (self.function)(ctx).inspect_err(|error| ctx.find_refused_keys(error))?;
         if self.needs == Use {
             // Only the use itself shows whether a ciphertext or a signature is good.
             ctx.stop_dry_run()?;

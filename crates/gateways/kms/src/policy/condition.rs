@@ -40,6 +40,13 @@ impl Condition {
         Ok(all)
     }
 
+    /// Whether a principal can meet it in one request and miss it in another.
+    pub(super) fn depends_on_request(&self) -> bool {
+        self.test.as_ref().is_some_and(|test| {
+            !test.key.is_same_in_all_requests() || test.values.iter().any(|it| it.fixed().is_none())
+        })
+    }
+
     /// `None` if the gateway can't evaluate it, or if the request is ambiguous.
     pub(super) fn holds(&self, request: &AccessRequest<'_>) -> Option<bool> {
         let test = self.test.as_ref()?;

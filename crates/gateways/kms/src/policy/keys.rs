@@ -94,6 +94,22 @@ impl ConditionKey {
         )
     }
 
+    /// Whether its value follows from the principal and the key's record alone.
+    pub(super) fn is_same_in_all_requests(&self) -> bool {
+        matches!(
+            self,
+            Self::ResourceTag(_)
+                | Self::Account
+                | Self::PrincipalArn
+                | Self::KeySpec
+                | Self::KeyUsage
+                | Self::ViaService
+                | Self::GrantIsForAwsResource
+                | Self::KeyOrigin
+                | Self::UserName
+        )
+    }
+
     /// Whether it is meant to have several values.
     pub(super) fn is_multivalued(&self) -> bool {
         matches!(self, Self::EncryptionContextKeys | Self::ResourceAliases)

@@ -30,7 +30,7 @@ pub(crate) use keys::{PENDING_WINDOW, WRAPPING_ALGORITHM};
 pub(crate) use partition::{in_partition, partition_of};
 pub(crate) use pattern::matches_arn;
 use pattern::{ValueTemplate, VariableError, matches, matches_tokens};
-pub(crate) use principal::{KnownPrincipals, is_account_id};
+pub(crate) use principal::{KnownPrincipals, is_account_id, role_of_session};
 
 /// The policy of a key that was given none: it trusts the account.
 pub(crate) fn default(account: &Account) -> String {
@@ -135,6 +135,42 @@ impl Policy {
         }
         decision
     }
+
+    /// How far it allows, and how far it denies, the requests of this caller for this action.
+    pub(crate) fn extent(&self, request: &AccessRequest<'_>) -> (Extent, Extent) {
+        let action = ["kms:", request.action].concat().to_ascii_lowercase();
+        let (mut allows, mut denies) = (Extent::Never, Extent::Never);
+        for statement in self.statements.iter().filter(|it| it.covers(&action, request)) {
+            let of_condition = |condition: &Condition| match condition.holds(request) {
+                _ if condition.depends_on_request() => Extent::Conditional,
+                holds if holds.unwrap_or(statement.denies) => Extent::Always,
+                _ => Extent::Never,
+            };
+            let extent = statement.conditions.iter().map(of_condition).min();
+            let total = if statement.denies { &mut denies } else { &mut allows };
+            *total = extent.unwrap_or(Extent::Always).max(*total);
+        }
+        (allows, denies)
+    }
+
+    /// The ARNs that its statements name.
+    pub(crate) fn principals(&self) -> impl Iterator<Item = &str> {
+        self.statements.iter().flat_map(|it| &it.principals.values).map(String::as_str)
+    }
+
+    /// Whether it decides alike for all keys that have the same record.
+    pub(crate) fn ignores_key_arn(&self) -> bool {
+        self.statements.iter().flat_map(|it| &it.resources.values).all(|(text, _)| text == "*")
+    }
+}
+
+/// For which of a caller's requests something holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Extent {
+    Never,
+    /// For those that meet a condition.
+    Conditional,
+    Always,
 }
 
 struct Statement {
@@ -195,6 +231,12 @@ impl Statement {
     }
 
     fn applies(&self, action: &str, request: &AccessRequest<'_>) -> bool {
+        self.covers(action, request)
+            && self.conditions.iter().all(|it| it.holds(request).unwrap_or(self.denies))
+    }
+
+    /// Whether it applies, its conditions aside.
+    fn covers(&self, action: &str, request: &AccessRequest<'_>) -> bool {
         // Naming the account denies all its users, allows those who have the right, and exempts none.
         let account_counts = !self.principals.negated && (self.denies || request.has_right);
         let is_account = |name: &str| {
@@ -223,10 +265,6 @@ impl Statement {
                 || (account_counts && is_account(name))
         }) && self.actions.fits(|pattern| matches(pattern, action))
             && self.resources.fits(is_resource)
-            && self
-                .conditions
-                .iter()
-                .all(|condition| condition.holds(request).unwrap_or(self.denies))
     }
 }
 

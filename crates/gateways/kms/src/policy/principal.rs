@@ -66,7 +66,7 @@ impl KnownPrincipals {
     }
 }
 
-fn role_of_session(arn: &str) -> Option<String> {
+pub(crate) fn role_of_session(arn: &str) -> Option<String> {
     let (account, path) = arn.strip_prefix("arn:aws:sts::")?.split_once(":assumed-role/")?;
     Some(format!("arn:aws:iam::{account}:{ROLES}{}", path.split('/').next()?))
 }

@@ -95,9 +95,9 @@ impl AccountOwner {
 
 /// The record `role/NAME`.
 #[derive(Clone, PartialEq, Message)]
-struct RoleSettings {
+pub(crate) struct RoleSettings {
     #[prost(enumeration = "UserRights", tag = "1")]
-    rights: i32,
+    pub(crate) rights: i32,
 }
 
 impl RecordValue for RoleSettings {

@@ -87,12 +87,13 @@ pub struct KeyWriter<W> {
     /// The table's, from its first page.
     widths: Vec<usize>,
     cbom: CbomBuilder,
+    cluster_id: String,
 }
 
 impl<W: Write> KeyWriter<W> {
     /// Writes nothing yet, so that a refused request leaves no half of a document.
-    pub fn new(out: W, format: ExportFormat) -> Self {
-        Self { out, format, count: 0, widths: Vec::new(), cbom: CbomBuilder::default() }
+    pub fn new(out: W, format: ExportFormat, cluster_id: String) -> Self {
+        Self { out, format, count: 0, widths: Vec::new(), cbom: CbomBuilder::default(), cluster_id }
     }
 
     /// How many keys it has written.
@@ -167,7 +168,9 @@ impl<W: Write> KeyWriter<W> {
                 let names = CSV_COLUMNS.map(|path| path[1..].replace('/', "_"));
                 self.out.write_all(csv::line(names.iter().map(String::as_str)).as_bytes())
             }
-            ExportFormat::Cbom => write!(self.out, "{}", CbomBuilder::opening(now_ms)),
+            ExportFormat::Cbom => {
+                write!(self.out, "{}", CbomBuilder::opening(now_ms, &self.cluster_id))
+            }
         }
     }
 

@@ -8,6 +8,7 @@
 //!
 //! It must never call a key unused for a time in which a use could have been lost.
 
+pub mod callers;
 mod cbom;
 mod export;
 mod row;

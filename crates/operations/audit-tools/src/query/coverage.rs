@@ -14,9 +14,9 @@ pub(super) type LogName = (String, String);
 
 /// What the logs that were read say about themselves and about each other.
 #[derive(Default)]
-pub struct LogCoverage {
+pub(super) struct LogCoverage {
     /// For each log, the records that were read.
-    pub read: Vec<String>,
+    pub(super) read: Vec<String>,
     gaps: Vec<LogGap>,
     /// The gaps from this one on are in the current log, and end by its next checkpoint.
     first_open_gap: usize,
@@ -49,8 +49,7 @@ struct LogGap {
 
 impl LogCoverage {
     /// The gaps that may have records from `since_ms` on.
-    #[must_use]
-    pub fn gaps_since(&self, since_ms: u64) -> Vec<String> {
+    pub(super) fn gaps_since(&self, since_ms: u64) -> Vec<String> {
         let gaps = self.gaps.iter().filter(|gap| gap.until_ms >= since_ms);
         gaps.map(|gap| gap.description.clone()).collect()
     }
@@ -61,7 +60,7 @@ impl LogCoverage {
     }
 
     /// Notes a gap whose time is not known.
-    pub fn add_failure(&mut self, description: String) {
+    pub(super) fn add_failure(&mut self, description: String) {
         self.gaps.insert(self.first_open_gap, LogGap { description, until_ms: u64::MAX });
         self.first_open_gap += 1;
     }
@@ -77,9 +76,7 @@ impl LogCoverage {
         match record.kind {
             RecordKind::Checkpoint => {
                 let time_ms = Checkpoint::decode(body).ok()?.time_ms;
-                self.gaps[self.first_open_gap..].iter_mut().for_each(|gap| gap.until_ms = time_ms);
-                self.first_open_gap = self.gaps.len();
-                self.first_checkpoint_ms.get_or_insert(time_ms);
+                self.add_checkpoint(time_ms);
                 return Some(time_ms);
             }
             RecordKind::Start => {
@@ -100,6 +97,18 @@ impl LogCoverage {
         None
     }
 
+    /// The current log has reached this time.
+    pub(super) fn add_checkpoint(&mut self, time_ms: u64) {
+        self.gaps[self.first_open_gap..].iter_mut().for_each(|gap| gap.until_ms = time_ms);
+        self.first_open_gap = self.gaps.len();
+        self.first_checkpoint_ms.get_or_insert(time_ms);
+    }
+
+    /// Whether the records so far show when this HSM left.
+    pub(super) fn has_removal(&self, hsm_id: &str) -> bool {
+        self.removals_ms.contains_key(hsm_id)
+    }
+
     fn add_change(&mut self, change: ChangeRecord) {
         if change.result != 0 {
             return;
@@ -111,6 +120,7 @@ impl LogCoverage {
         self.witnesses.extend(hsms.filter(|hsm| hsm.witness).map(|hsm| hsm.hsm_id.clone()));
         match change.command.as_str() {
             "remove-member" => {
+                self.witnesses.extend(change.target_hsms.iter().filter(|_| change.is_witness).cloned());
                 self.removals_ms.extend(change.target_hsms.into_iter().map(|id| (id, change.time_ms)));
             }
             "restore-backup" => self.add_gap(format!(

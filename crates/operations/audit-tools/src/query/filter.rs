@@ -19,7 +19,7 @@ use super::NameIndex;
 use super::names::caller_names;
 
 /// A record must match all that is set. The values are those of the records' JSON form.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct RecordFilter {
     /// Its number.
     pub record: Option<u64>,
@@ -48,6 +48,8 @@ pub struct RecordMatcher {
     filter: RecordFilter,
     /// Empty until a name is resolved.
     handles: BTreeSet<u64>,
+    /// Those of the KMS keys and KMIP objects with that name or these handles.
+    key_ids: BTreeSet<String>,
     user_numbers: BTreeSet<u32>,
     times_ms: Option<Range<u64>>,
 }
@@ -74,6 +76,7 @@ impl RecordMatcher {
                 .into_iter()
                 .chain(filter.key_parts.iter().copied())
                 .collect(),
+            key_ids: BTreeSet::new(),
             user_numbers: filter.user.iter().filter_map(|user| user.parse().ok()).collect(),
             times_ms: (filter.since.is_some() || filter.until.is_some()).then_some(times),
             filter,
@@ -86,11 +89,31 @@ impl RecordMatcher {
         self.times_ms.as_ref().map_or(0, |times| times.start)
     }
 
-    /// Whether the filter has a key's or a user's name that is not resolved.
+    /// The times that match.
+    pub(super) fn period_ms(&self) -> Range<u64> {
+        self.times_ms.clone().unwrap_or(0..u64::MAX)
+    }
+
+    pub(super) fn set_since_ms(&mut self, since_ms: u64) {
+        self.times_ms = Some(since_ms..self.period_ms().end);
+    }
+
+    /// The filter as it was given.
+    #[must_use]
+    pub fn filter(&self) -> &RecordFilter {
+        &self.filter
+    }
+
+    /// The filter's key, if that is a handle.
+    pub(super) fn handle(&self) -> Option<u64> {
+        self.filter.key.as_deref().and_then(parse_handle)
+    }
+
+    /// Whether the filter has the name of a key, a user or a caller.
     #[must_use]
     pub fn needs_names(&self) -> bool {
-        self.filter.key.is_some() && self.handles.is_empty()
-            || self.filter.user.is_some() && self.user_numbers.is_empty()
+        self.filter.key.is_some() && self.handle().is_none()
+            || self.filter.user.as_ref().is_some_and(|user| user.parse::<u32>().is_err())
             || self.filter.caller.is_some()
     }
 
@@ -110,49 +133,100 @@ impl RecordMatcher {
         names: &NameIndex,
         used: &BTreeSet<(u32, Option<u64>)>,
     ) -> Option<String> {
-        let RecordFilter { key, user, caller, .. } = &self.filter;
-        if caller.is_some() && names.raised_ms > self.since_ms() {
+        if self.filter.caller.is_some() && names.raised_ms > self.since_ms() {
             let time = json::time(names.raised_ms);
             return Some(format!(
                 "records before the upgrade at {time} may lack their caller: give a later --since"
             ));
         }
-        let is_key_name = key.as_ref().is_some_and(|key| parse_handle(key).is_none());
-        let is_user_name = user.as_ref().is_some_and(|user| user.parse::<u32>().is_err());
-        let unnamed = used.iter().find_map(|&(user, handle)| {
-            if let Some(handle) = handle.filter(|handle| is_key_name && !names.has_key(*handle)) {
-                return Some(format!("keys, such as {handle:#x}"));
-            }
-            (is_user_name && user > 0 && !names.has_user(user))
-                .then(|| format!("users, such as {user}"))
-        })?;
+        let unnamed = self.first_unnamed(names, used)?;
         Some(format!(
             "the logs have uses, but not the names, of some {unnamed}: add --archive, or record the names with `audit export --archive`"
         ))
     }
 
-    /// Looks up the filter's names. Returns the keys that its key's name stands for.
-    ///
-    /// # Errors
-    /// If no key has that name.
-    pub fn resolve(&mut self, names: &NameIndex) -> Result<BTreeSet<u64>> {
-        if let Some(user) = self.filter.user.as_ref().filter(|_| self.user_numbers.is_empty()) {
+    /// Whether more names could change the answer.
+    pub(super) fn lacks_names(
+        &self,
+        names: &NameIndex,
+        used: &BTreeSet<(u32, Option<u64>)>,
+    ) -> bool {
+        self.unknown_key(names).is_some()
+            || self.unknown_user(names).is_some()
+            || self.first_unnamed(names, used).is_some()
+    }
+
+    fn first_unnamed(
+        &self,
+        names: &NameIndex,
+        used: &BTreeSet<(u32, Option<u64>)>,
+    ) -> Option<String> {
+        let RecordFilter { key, user, .. } = &self.filter;
+        let is_key_name = key.as_ref().is_some_and(|key| parse_handle(key).is_none());
+        let is_user_name = user.as_ref().is_some_and(|user| user.parse::<u32>().is_err());
+        used.iter().find_map(|&(user, handle)| {
+            if let Some(handle) = handle.filter(|handle| is_key_name && !names.has_key(*handle)) {
+                return Some(format!("keys, such as {handle:#x}"));
+            }
+            (is_user_name && user > 0 && !names.has_user(user))
+                .then(|| format!("users, such as {user}"))
+        })
+    }
+
+    /// Looks up the filter's names. Returns whether they stand for more than before.
+    pub fn resolve(&mut self, names: &NameIndex) -> bool {
+        let count = |it: &Self| it.handles.len() + it.key_ids.len() + it.user_numbers.len();
+        let before = count(self);
+        if let Some(user) = self.filter.user.as_ref().filter(|it| it.parse::<u32>().is_err()) {
             self.user_numbers.extend(names.users_named(user));
         }
-        let Some(key) = self.filter.key.as_ref().filter(|_| self.handles.is_empty()) else {
-            return Ok(BTreeSet::new());
-        };
-        self.handles = names.keys_named(key);
-        if self.handles.is_empty() {
-            bail!(
+        if let Some(key) = &self.filter.key {
+            if self.handle().is_none() {
+                self.handles.extend(names.keys_named(key));
+            }
+            self.key_ids.extend(names.key_ids(key, &self.handles));
+        }
+        count(self) > before
+    }
+
+    /// The keys that the filter's name of a key stands for, each with its label.
+    pub fn named_keys(&self, names: &NameIndex) -> Vec<(u64, String)> {
+        let handles = self.handles.iter().filter(|_| self.handle().is_none());
+        handles.map(|it| (*it, names.label(*it).unwrap_or_default().to_owned())).collect()
+    }
+
+    /// Says so if the filter's name of a key stands for none.
+    #[must_use]
+    pub fn unknown_key(&self, names: &NameIndex) -> Option<String> {
+        let key = self.filter.key.as_ref()?;
+        (self.handles.is_empty() && self.key_ids.is_empty()).then(|| {
+            format!(
                 "the logs name no key `{}`. Give its handle, KMS id or alias, KMIP id, or label: {}. For a key that is older \
                  than the logs or than version 0.5.0, add --archive, or record the labels with `audit export --archive`. \
                  An alias from before 0.5.0 is in no log",
                 escape::line(key),
                 names.some_labels()
-            );
+            )
+        })
+    }
+
+    /// Says so if a record of the period shows that the logs lack some matches.
+    pub(super) fn unlogged(&self, change: &ChangeRecord) -> Option<&'static str> {
+        let is_of_older_hsm = change.command == "write-records"
+            && change.caller.is_some()
+            && change.key_ids.is_empty()
+            && change.handles.is_empty();
+        if !self.matches_time(Some(change.time_ms)) {
+            None
+        } else if self.filter.refused && (change.is_at_rate_limit || change.unlogged_refusals > 0) {
+            Some(
+                "refusals have reached an HSM's rate limit in this period, and further ones have no record",
+            )
+        } else {
+            (is_of_older_hsm && !self.key_ids.is_empty()).then_some(
+                "an HSM before version 0.6.0 has logged changes of KMS keys or KMIP objects without their key: see --command write-records",
+            )
         }
-        Ok(self.handles.clone())
     }
 
     /// Says so if the filter's user is neither a number nor in `names`, or if its caller is not.
@@ -295,7 +369,8 @@ impl RecordMatcher {
                 || change.management.is_some() && *command == text::opcode(change).name
         };
         let mut keys = change.handles.iter().chain(&change.kept).chain(&change.destroyed);
-        (key.is_none() || keys.any(|key| self.handles.contains(key)))
+        let has_id = change.key_ids.iter().any(|id| self.key_ids.contains(id));
+        (key.is_none() || has_id || keys.any(|key| self.handles.contains(key)))
             && user.as_ref().is_none_or(is_user)
             && self.matches_caller(change.caller.as_deref())
             && command.as_ref().is_none_or(is_command)

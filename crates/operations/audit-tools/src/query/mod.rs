@@ -3,11 +3,13 @@
 //! ```text
 //! filter      what a record must match
 //! names       users' names and keys' labels, as the records give them
-//! cluster     reads the HSMs and the archive
+//! live_names  those of the present keys, from the cluster
+//! cluster     reads a period from the HSMs and the archive
+//! seek        finds a time in an HSM's log
 //! coverage    what those logs lack
 //! time_order  sorts the matches of several logs, and drops repeated changes
 //! summary     sums uses of keys
-//! search      all of that for a page of the console
+//! search      all of that for a whole cluster
 //! ```
 
 mod cluster;
@@ -15,8 +17,10 @@ mod coverage;
 mod filter;
 #[doc(hidden)]
 pub mod fuzzing;
+mod live_names;
 mod names;
 mod search;
+mod seek;
 mod summary;
 mod time_order;
 
@@ -24,16 +28,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use strongroom_audit::Record;
+use strongroom_aws::storage::{Storage, StorageLocation};
 use strongroom_client::Client;
 use strongroom_provisioner::{Error, Result};
 
-pub use self::cluster::{ClusterLogs, LogPosition};
-pub use self::coverage::LogCoverage;
 pub use self::filter::{RecordFilter, RecordMatcher};
 pub use self::names::NameIndex;
-pub use self::search::{ClusterSearch, SearchResult};
+pub use self::search::{ClusterSearch, SearchReport, SearchResult, UNLOGGED_REFUSALS};
 pub use self::summary::UseSummary;
-pub use self::time_order::TimeOrder;
 use crate::{source, verify};
 
 /// How often `tail --follow` asks.
@@ -46,6 +48,23 @@ pub fn in_file(path: &Path, mut each: impl FnMut(Record) -> Result) -> Result {
         true => Ok(()),
         false => each(Record::from_line(line).map_err(Error::file(path))?),
     })
+}
+
+/// The same for a file of an archive. One in a bucket is copied below `scratch_dir` first.
+pub(crate) fn in_archived_file(
+    (location, storage): (&StorageLocation, &Storage),
+    name: &str,
+    scratch_dir: &Path,
+    each: impl FnMut(Record) -> Result,
+) -> Result {
+    if let StorageLocation::Directory(path) = location.join(name) {
+        return in_file(&path, each);
+    }
+    let scratch = tempfile::tempdir_in(scratch_dir)
+        .map_err(Error::io("cannot make a temporary directory"))?;
+    let copy = scratch.path().join(name.replace('/', "_"));
+    storage.get(name, &copy).map_err(Error::io(location.join(name).to_string()))?;
+    in_file(&copy, each)
 }
 
 /// Calls `each` once with every record of these files, which may overlap.

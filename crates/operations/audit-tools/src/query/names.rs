@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message as _;
 use serde_json::{Map, Value};
 use strongroom_audit::callers::Caller;
+use strongroom_audit::inventory::KeyEntry;
 use strongroom_audit::records::{ChangeRecord, KeyPartLink, PrunedRecord};
 use strongroom_audit::{Record, RecordKind};
 use strongroom_files::escape;
@@ -25,6 +26,8 @@ pub struct NameIndex {
     earlier_labels: BTreeSet<(u64, String)>,
     /// Each KMS alias or KMIP name, and the id of a key that it has named.
     aliases: BTreeSet<(String, String)>,
+    /// The ids of KMS keys and KMIP objects. One that waits for its material has no handle.
+    key_ids: BTreeSet<String>,
     /// Each part's latest link, with its time.
     links: BTreeMap<u64, (u64, KeyPartLink)>,
     /// The names that inventories give keys beside their labels.
@@ -65,27 +68,31 @@ impl NameIndex {
         self.add_user(change.target_number, time_ms, change.target_user);
         change.labels.into_iter().for_each(|key| self.add_label(key.handle, time_ms, key.label));
         self.aliases.extend(change.aliases.into_iter().map(|it| (it.alias, it.key_id)));
+        self.key_ids.extend(change.key_ids);
         change.links.into_iter().for_each(|link| self.add_link(link, time_ms));
         let Some(page) = change.inventory else { return };
-        for key in page.keys {
-            if key.key != 0 {
-                self.add_link(
-                    KeyPartLink {
-                        handle: key.handle,
-                        key: key.key,
-                        is_public_half: key.class == "public",
-                    },
-                    time_ms,
-                );
-            }
-            if !key.key_name.is_empty() {
-                self.key_names.insert((key.key_name.clone(), key.whole_key()));
-            }
-            self.add_label(key.handle, time_ms, key.label);
-        }
+        page.keys.into_iter().for_each(|key| self.add_key(key, time_ms));
         for user in page.cluster.into_iter().flat_map(|cluster| cluster.users) {
             self.add_user(user.id, time_ms, user.name);
         }
+    }
+
+    pub(super) fn add_key(&mut self, key: KeyEntry, time_ms: u64) {
+        if key.key != 0 {
+            let is_public_half = key.class == "public";
+            self.add_link(
+                KeyPartLink { handle: key.handle, key: key.key, is_public_half },
+                time_ms,
+            );
+        }
+        if !key.key_name.is_empty() {
+            self.add_key_name(key.key_name.clone(), key.whole_key());
+        }
+        self.add_label(key.handle, time_ms, key.label);
+    }
+
+    pub(super) fn add_key_name(&mut self, name: String, key: u64) {
+        self.key_names.insert((name, key));
     }
 
     pub(super) fn add_user(&mut self, number: u32, time_ms: u64, name: String) {
@@ -134,19 +141,9 @@ impl NameIndex {
     /// half's own label finds only that half.
     #[must_use]
     pub fn keys_named(&self, name: &str) -> BTreeSet<u64> {
-        let resource = name.strip_prefix("arn:").and_then(|arn| arn.splitn(5, ':').nth(4));
-        let resource = resource.unwrap_or(name);
-        let aliased = self.aliases.iter().filter(|(alias, _)| alias == resource);
-        let mut ids: BTreeSet<_> = aliased.map(|(_, id)| id.as_str()).collect();
-        ids.insert(resource.strip_prefix("key/").unwrap_or(resource));
-        // The gateways label their keys `kms:ID`, `kms:ID:import` and `kmip/GROUP/ID`.
-        let is_named = |label: &str| {
-            let kms_id = label.strip_prefix("kms:").and_then(|rest| rest.split(':').next());
-            let kmip_id = label.strip_prefix("kmip/").and_then(|rest| rest.split_once('/'));
-            label == name
-                || kms_id.is_some_and(|id| ids.contains(id))
-                || kmip_id.is_some_and(|(_, id)| ids.contains(id))
-        };
+        let (resource, ids) = (resource(name), self.ids_for(name));
+        let is_named =
+            |label: &str| label == name || id_in_label(label).is_some_and(|id| ids.contains(id));
         let latest = self.labels.iter().map(|(handle, (_, label))| (handle, label));
         let all = latest.chain(self.earlier_labels.iter().map(|(handle, label)| (handle, label)));
         let named = BTreeSet::from_iter(
@@ -165,6 +162,19 @@ impl NameIndex {
             .filter(|(_, link)| keys.contains(&link.key))
             .map(|(_, link)| link.handle);
         parts.chain(keys.iter().copied()).chain(named).collect()
+    }
+
+    /// The ids that a name may stand for.
+    fn ids_for<'a>(&'a self, name: &'a str) -> BTreeSet<&'a str> {
+        let aliased = self.aliases.iter().filter(|(alias, _)| alias == resource(name));
+        aliased.map(|(_, id)| id.as_str()).chain([search_text(name)]).collect()
+    }
+
+    /// The ids of the KMS keys and KMIP objects that have had this name, or that have one of these parts.
+    pub(super) fn key_ids(&self, name: &str, parts: &BTreeSet<u64>) -> BTreeSet<String> {
+        let named = self.ids_for(name).into_iter().filter(|id| self.key_ids.contains(*id));
+        let of_parts = parts.iter().filter_map(|handle| id_in_label(self.label(*handle)?));
+        named.chain(of_parts).map(str::to_owned).collect()
     }
 
     pub(super) fn has_key(&self, handle: u64) -> bool {
@@ -206,6 +216,22 @@ impl NameIndex {
     pub(super) fn some_callers(&self) -> String {
         offer(self.principals.iter())
     }
+}
+
+/// An ARN's last part, or the name itself.
+fn resource(name: &str) -> &str {
+    name.strip_prefix("arn:").and_then(|arn| arn.splitn(5, ':').nth(4)).unwrap_or(name)
+}
+
+/// The part of a key's name that the cluster knows it by.
+pub(super) fn search_text(name: &str) -> &str {
+    resource(name).strip_prefix("key/").unwrap_or(resource(name))
+}
+
+/// The gateways label their keys `kms:ID`, `kms:ID:import` and `kmip/GROUP/ID`.
+fn id_in_label(label: &str) -> Option<&str> {
+    let kms_id = label.strip_prefix("kms:").and_then(|rest| rest.split(':').next());
+    kms_id.or_else(|| Some(label.strip_prefix("kmip/")?.split_once('/')?.1))
 }
 
 /// The names that select a caller. An ARN also stands for its user's name, and a session's ARN for its role.

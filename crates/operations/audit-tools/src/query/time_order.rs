@@ -11,7 +11,8 @@ use serde_json::{Map, Value};
 use strongroom_audit::json::time;
 use strongroom_provisioner::{Error, Result};
 
-use super::{LogPosition, NameIndex};
+use super::NameIndex;
+use super::cluster::LogPosition;
 
 /// More than this is sorted in runs, in a temporary file.
 const RUN_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -19,7 +20,7 @@ const SORT_FAILED: &str =
     "cannot sort the records in a temporary file: narrow the filter, or set TMPDIR";
 
 /// The matches so far, as lines of a sort key, a tab, and JSON. Two logs' records of one change have the same key.
-pub struct TimeOrder {
+pub(super) struct TimeOrder {
     run_bytes_max: usize,
     lines: Vec<String>,
     bytes: usize,
@@ -44,7 +45,7 @@ impl TimeOrder {
     ///
     /// # Errors
     /// If the temporary file can't be written.
-    pub fn add(&mut self, position: &LogPosition<'_>, lines: Vec<Value>) -> Result {
+    pub(super) fn add(&mut self, position: &LogPosition<'_>, lines: Vec<Value>) -> Result {
         for (number, mut line) in lines.into_iter().enumerate() {
             let key = sort_key(position, number, &line);
             line["hsm"] = position.hsm_id.into();
@@ -76,7 +77,11 @@ impl TimeOrder {
     ///
     /// # Errors
     /// If the temporary file can't be read, or the closure's.
-    pub fn finish(mut self, names: &NameIndex, mut each: impl FnMut(Value) -> Result) -> Result {
+    pub(super) fn finish(
+        mut self,
+        names: &NameIndex,
+        mut each: impl FnMut(Value) -> Result,
+    ) -> Result {
         self.lines.sort_unstable();
         let mut runs: Vec<Box<dyn Iterator<Item = io::Result<String>>>> =
             vec![Box::new(self.lines.into_iter().map(Ok))];

@@ -11,8 +11,11 @@ use super::holdings::locations;
 use super::{DAY_MS, ReportSection, reference};
 use crate::report::summary::{EventCount, LogSummary, RecordLocation};
 
-pub(crate) fn sections(summary: &LogSummary) -> [ReportSection; 5] {
-    [mechanisms(summary), changes(summary), uses(summary), failed_logins(summary), logs(summary)]
+pub(crate) fn sections(summary: &LogSummary) -> Vec<ReportSection> {
+    let mut sections = vec![mechanisms(summary), changes(summary), uses(summary)];
+    sections.extend(Some(refused_requests(summary)).filter(|it| !it.rows.is_empty()));
+    sections.extend([failed_logins(summary), logs(summary)]);
+    sections
 }
 
 /// The gaps in the logs. `from` and `to` are the ends of the period that the user has named.
@@ -58,6 +61,15 @@ pub(crate) fn gaps(
                 at(log.last),
             );
         }
+    }
+    if let Some(first) = summary.rate_limited.first {
+        let seconds = summary.rate_limited.count;
+        add(
+            format!(
+                "In {seconds} seconds, refusals reached the rate limit, and further ones have no record"
+            ),
+            Some(first),
+        );
     }
     let missing =
         compare(&summary.logs).map_err(|fault| Error::Multiple(vec![fault.to_string()]))?;
@@ -108,6 +120,8 @@ fn changes(summary: &LogSummary) -> ReportSection {
     };
     let row = |(at, change): &(RecordLocation, ChangeRecord)| {
         let mut about: Vec<_> = change.handles.iter().map(key).collect();
+        about.extend(change.key_ids.iter().cloned());
+        about.extend(change.aliases.iter().map(|it| it.alias.clone()));
         about.extend(change.destroyed.iter().map(|handle| format!("destroyed {}", key(handle))));
         about.extend(
             change
@@ -156,7 +170,9 @@ fn changes(summary: &LogSummary) -> ReportSection {
         json!({
             "time": time(at.time_ms),
             "by": by,
+            "caller": change.caller.as_ref().map(|it| &it.principal),
             "command": change.command,
+            "operation": change.caller.as_ref().map(|it| &it.operation),
             "about": about,
             "approved_by": change.approvers,
             "result": if change.result == 0 { "done".to_owned() } else { format!("refused ({:#x})", change.result) },
@@ -173,11 +189,12 @@ fn changes(summary: &LogSummary) -> ReportSection {
 }
 
 fn uses(summary: &LogSummary) -> ReportSection {
-    let rows = summary.uses.iter().map(|((key, user, function), events)| {
+    let rows = summary.uses.iter().map(|((key, user, caller, function), events)| {
         let row = json!({
             "key": key.map_or("session keys".to_owned(), reference),
             "label": key.and_then(|key| summary.labels.get(&key)),
             "user": summary.user_names.get(user).cloned().unwrap_or_else(|| format!("number {user}")),
+            "caller": caller,
             "function": function.name(),
             "uses": events.count,
         });
@@ -187,7 +204,22 @@ fn uses(summary: &LogSummary) -> ReportSection {
         id: "uses",
         title: "Uses by key",
         requirements: "HIPAA 164.312(b)",
-        note: "Totals across all HSMs.",
+        note: "Totals across all HSMs. A caller is the KMS principal or KMIP client for which a gateway claims to act.",
+        rows: rows.collect(),
+    }
+}
+
+fn refused_requests(summary: &LogSummary) -> ReportSection {
+    let rows = summary.refused_requests.iter().map(|((key_ids, caller, operation, error), events)| {
+        let row =
+            json!({ "key_ids": key_ids, "caller": caller, "operation": operation, "error": error });
+        with_counts(row, events)
+    });
+    ReportSection {
+        id: "refused_requests",
+        title: "Requests that a gateway has refused",
+        requirements: "PCI DSS 10.2.1.4",
+        note: "What the HSM has refused is among the uses and the changes. Callers without a valid credential are not logged.",
         rows: rows.collect(),
     }
 }

@@ -29,9 +29,9 @@ pub(crate) fn sections(summary: &LogSummary, inventory: &Inventory) -> Vec<Repor
         hsms(summary, inventory),
         users(summary, inventory),
         keys(inventory),
-        ages(summary, inventory),
-        algorithms(inventory),
     ];
+    sections.extend(super::gateway_keys::section(inventory));
+    sections.extend([ages(summary, inventory), algorithms(inventory)]);
     sections.extend(workloads::sections(inventory));
     sections
 }

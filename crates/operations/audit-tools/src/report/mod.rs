@@ -1,9 +1,10 @@
 //! `strongroom report`: what a reviewer asks for, from signed audit logs alone. It asks no HSM.
 //!
-//! `summary` reads and verifies the logs. `holdings` and `workloads` (from an inventory) and `activity` (from the period's
-//! records) turn it into [`ReportSection`]s, which are printed as JSON or by `html`. Every row names the record behind it.
+//! `summary` reads and verifies the logs. `holdings`, `gateway_keys` and `workloads` (from an inventory) and `activity`
+//! (from the period's records) turn it into [`ReportSection`]s, which are printed as JSON or by `html`. Every row names the record behind it.
 
 mod activity;
+mod gateway_keys;
 mod holdings;
 mod html;
 mod summary;

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 
 use prost::Message as _;
 use serde::{Serialize, Serializer};
-use strongroom_audit::inventory::{ClusterInventory, InventoryPage, KeyEntry};
-use strongroom_audit::records::ChangeRecord;
+use strongroom_audit::callers::{AttributedUse, Caller, UseReader};
+use strongroom_audit::inventory::{AccessRecord, ClusterInventory, InventoryPage, KeyEntry};
+use strongroom_audit::records::{ChangeRecord, REFUSE_REQUEST};
 use strongroom_audit::uses::{self, KeyOperation};
 use strongroom_audit::{Record, RecordKind, VerifyReport, is_management, join};
 use strongroom_provisioner::{Error, Result, bail};
@@ -51,6 +52,7 @@ pub(super) struct Inventory {
     pub at: RecordLocation,
     pub cluster: ClusterInventory,
     pub keys: BTreeMap<u64, (RecordLocation, KeyEntry)>,
+    pub access_records: Vec<(RecordLocation, AccessRecord)>,
 }
 
 #[derive(Default)]
@@ -72,8 +74,12 @@ pub(crate) struct LogSummary {
     pub(crate) last_logins: BTreeMap<String, RecordLocation>,
     /// By time and log index, because every HSM records each change. An event has no index, and keeps its place.
     pub changes: BTreeMap<(u64, u64, Option<RecordLocation>), (RecordLocation, ChangeRecord)>,
-    /// By key, user and function. Session keys count as one key, `None`.
-    pub uses: BTreeMap<(Option<u64>, u32, KeyOperation), EventCount>,
+    /// By key, user, claimed caller and function. Session keys count as one key, `None`.
+    pub uses: BTreeMap<(Option<u64>, u32, Option<String>, KeyOperation), EventCount>,
+    /// The requests that gateways have refused, by key ids, caller, operation and error.
+    pub refused_requests: BTreeMap<(Vec<String>, String, String, String), EventCount>,
+    /// The refusals at which a rate limit began to leave others out.
+    pub rate_limited: EventCount,
     pub(crate) mechanisms: BTreeMap<u64, EventCount>,
     /// By user name and client address.
     pub(crate) failed_logins: BTreeMap<(String, String), EventCount>,
@@ -88,6 +94,7 @@ impl LogSummary {
         period: Range<u64>,
     ) -> Result<Self> {
         let mut summary = Self { period, first_ms: u64::MAX, ..Self::default() };
+        let mut reader = UseReader::default();
         for (path, header) in verify::in_order(paths)? {
             let header =
                 header.ok_or_else(|| Error::file(&path)("a report needs files, not pipes"))?;
@@ -110,6 +117,7 @@ impl LogSummary {
                         &header.hsm_id,
                         RecordLocation { time_ms: 0, log, record: record.sequence },
                         record,
+                        &reader.read(record),
                     );
                 }
             })?;
@@ -129,14 +137,21 @@ impl LogSummary {
         self.logs.iter().map(|log| log.signed_ms).max().unwrap_or_default()
     }
 
-    fn record(&mut self, hsm: &str, at: RecordLocation, record: &Record) {
+    fn record(
+        &mut self,
+        hsm: &str,
+        at: RecordLocation,
+        record: &Record,
+        uses: &[AttributedUse<'_>],
+    ) {
         match record.kind {
             RecordKind::Uses => {
-                let uses = uses::decode(&record.body).unwrap_or_default();
-                for one in uses.iter().filter(|one| self.period.contains(&one.time_ms)) {
+                let in_period = uses.iter().filter(|it| self.period.contains(&it.one.time_ms));
+                for AttributedUse { one, claim } in in_period {
+                    let caller = claim.map(|(caller, _)| caller.principal.clone());
                     let at = RecordLocation { time_ms: one.last_ms, ..at };
                     let key = Some(one.handle).filter(|&handle| !Handle(handle).is_session());
-                    self.uses.entry((key, one.user, one.function)).or_default().add(
+                    self.uses.entry((key, one.user, caller, one.function)).or_default().add(
                         at,
                         one.count,
                         one.status != 0,
@@ -181,12 +196,20 @@ impl LogSummary {
         if is_done && !change.classes.is_empty() {
             self.created.extend(change.handles.iter().map(|&handle| (handle, at)));
         }
+        if change.is_at_rate_limit && self.period.contains(&at.time_ms) {
+            self.rate_limited.add(at, 1, false);
+        }
         match change.command.as_str() {
             "open-login" | "adopt-login" if is_done && at.time_ms < self.period.end => {
                 let last = self.last_logins.entry(change.target_user).or_default();
                 *last = at.max(*last);
             }
             _ if !self.period.contains(&at.time_ms) => {}
+            REFUSE_REQUEST => {
+                let Caller { principal, operation, .. } = *change.caller.unwrap_or_default();
+                let request = (change.key_ids, principal, operation, change.error);
+                self.refused_requests.entry(request).or_default().add(at, 1, true);
+            }
             "renew-login" | "assume-kms-role" if is_done => {}
             "login" | "renew-login" | "assume-kms-role" => {
                 let address = change
@@ -226,7 +249,8 @@ impl LogSummary {
             if self.hsms.get(hsm).is_none_or(|(old, _)| is_nearer(at, *old)) {
                 self.hsms.insert(hsm.to_owned(), (at, cluster.clone()));
             }
-            self.unfinished.insert(page.id, Inventory { at, cluster, keys: BTreeMap::new() });
+            let (keys, access_records) = Default::default();
+            self.unfinished.insert(page.id, Inventory { at, cluster, keys, access_records });
         }
         self.labels.extend(page.keys.iter().map(|key| (key.handle, key.label.clone())));
         // After a gap, pages may be missing.
@@ -236,6 +260,7 @@ impl LogSummary {
             return;
         };
         inventory.keys.extend(page.keys.into_iter().map(|key| (key.handle, (at, key))));
+        inventory.access_records.extend(page.access_records.into_iter().map(|it| (at, it)));
         if !page.is_last {
             self.unfinished.insert(page.id, inventory);
         } else if self.inventory.as_ref().is_none_or(|old| is_nearer(inventory.at, old.at)) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use serde_json::Value;
+use strongroom_audit_tools::keys::callers::{self, KeyCallers};
 use strongroom_audit_tools::keys::{KeyInventory, KeyRow};
 use strongroom_files::escape;
 use strongroom_wire::command;
@@ -36,6 +37,8 @@ pub(super) fn page(
         parts.len() > 1 && found.as_ref().is_some_and(|(key, _)| key.listed.is_main_part);
     let included = Vec::from_iter(parts.iter().filter(|_| is_whole).map(|it| it.entry.handle));
     let history = auditor.history((handle, included), first_day, context.began);
+    let callers = callers::in_cluster(auditor.client()?, handle)
+        .unwrap_or_else(|error| Some(Err(error.to_string())));
     let reference = format!("{handle:#018x}");
     let title = found
         .as_ref()
@@ -47,6 +50,7 @@ pub(super) fn page(
             Some((key, gaps)) => { (warnings(gaps)) (details(key, context.now)) },
             None => (banner(StatusLevel::Neutral, "The cluster has no such key", "It was destroyed, was a session key, or never existed.")),
         }
+        @if let Some(callers) = &callers { (callers_table(callers)) }
         @if parts.len() > 1 { (parts_table(&parts, context.now)) }
         section #uses .stack {
             h2 { "Uses " @if is_whole { "of all parts " } "in the last " (HISTORY_DAYS) " days" }
@@ -93,6 +97,27 @@ fn parts(auditor: &AuditorAccess, handle: u64) -> Result<Vec<KeyRow>> {
         parts.extend(rows);
     }
     Ok(parts)
+}
+
+fn callers_table(callers: &KeyCallers) -> Markup {
+    html! {
+        section #callers .stack {
+            h2 { "Who may use it through a gateway" }
+            @match callers {
+                Err(problem) => (warnings(&[format!("Its callers are unknown: {problem}")])),
+                Ok(callers) if callers.is_empty() => p.card.empty { "No caller with a credential may use or change it." },
+                Ok(callers) => (table("Callers", &["Caller", "May use", "May change"], &html! {
+                    @for caller in callers {
+                        tr {
+                            th scope="row" { (escape::line(&caller.principal)) }
+                            td { (caller.uses.join(", ")) }
+                            td { (caller.changes.join(", ")) }
+                        }
+                    }
+                })),
+            }
+        }
+    }
 }
 
 fn parts_table(parts: &[KeyRow], now: u64) -> Markup {

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
-use strongroom_audit_tools::query::RecordFilter;
+use strongroom_audit_tools::query::{RecordFilter, UNLOGGED_REFUSALS};
 use strongroom_files::escape;
 use strongroom_wire::command;
 
@@ -57,6 +57,7 @@ pub(super) fn page(context: &RequestContext<'_>, auditor: &AuditorAccess) -> Res
             Some(Err(problem)) => (problem_notice(problem)),
             Some(Ok(result)) => {
                 (warnings(&result.warnings))
+                @if query.filled("refused").is_some() { p.hint { "Note that " (UNLOGGED_REFUSALS) "." } }
                 div.card.rows {
                     div.row.titles aria-hidden="true" { @for column in COLUMNS { span { (column) } } }
                     @for line in &result.lines { (row(line)) }
@@ -86,6 +87,8 @@ fn row(line: &Value) -> Markup {
     let about = first_text(&[
         "/label",
         "/labels/0/label",
+        "/aliases/0/alias",
+        "/key_ids/0",
         "/key",
         "/keys/0",
         "/destroyed-keys/0",
@@ -110,9 +113,12 @@ fn row(line: &Value) -> Markup {
 pub(super) fn actor(line: &Value) -> Markup {
     let number =
         line["user"].as_u64().filter(|number| *number > 0).map(|number| format!("user {number}"));
+    // Nobody is logged in yet when a login begins.
+    let is_login = line["command"].as_str().is_some_and(|it| it.contains("login"));
     let name = line["user_name"]
         .as_str()
         .or(number.as_deref())
+        .or(line["target_user"].as_str().filter(|_| is_login))
         .or(line["actor"].as_str())
         .unwrap_or_default();
     html! {

@@ -75,7 +75,13 @@ fn reason_and_lifetime_are_bounded() {
     let team = QuorumFixture::new();
     let (key, mut alice) = (team.key(shared(2, 2)), team.login("alice"));
     let intent = |bytes, lifetime_seconds| {
-        Some(RequestIntent { reason: "x".repeat(bytes), lifetime_seconds, id: None })
+        Some(RequestIntent {
+            reason: "x".repeat(bytes),
+            lifetime_seconds,
+            id: None,
+            is_of_program: false,
+            only_finds: false,
+        })
     };
     for wrong in [intent(REQUEST_REASON_BYTES_MAX + 1, 0), intent(0, REQUEST_SECONDS_MAX + 1)] {
         alice.intent = wrong;

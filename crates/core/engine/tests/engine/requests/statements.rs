@@ -26,7 +26,13 @@ fn statement_names_cluster_requester_key_and_expiry() {
     let team = QuorumFixture::new();
     let (key, mut bob) = (team.key(shared(2, 3)), team.login("bob"));
     let reason = "the monthly report".to_owned();
-    bob.intent = Some(RequestIntent { reason: reason.clone(), lifetime_seconds: 60, id: None });
+    bob.intent = Some(RequestIntent {
+        reason: reason.clone(),
+        lifetime_seconds: 60,
+        id: None,
+        is_of_program: false,
+        only_finds: false,
+    });
     let id = bob.file(&cmac(key));
     let statement = team.login("carol").statement(id);
     assert_eq!((&*statement.cluster_id, &*statement.requester), ("cluster-abcdefg2345", "bob"));

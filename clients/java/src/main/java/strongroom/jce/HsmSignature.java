@@ -35,6 +35,7 @@ final class HsmSignature extends SignatureSpi {
     private static final int SHOWN_BYTES_MAX = 64 * 1024;
 
     private static final int DER_SEQUENCE = 0x30;
+    private static final int DER_SET = 0x31;
 
     private final Hsm hsm;
     private final Family family;
@@ -123,8 +124,8 @@ final class HsmSignature extends SignatureSpi {
     }
 
     private void keep(byte[] bytes, int from, int length) {
-        boolean isSequence = message.size() > 0 || bytes[from] == DER_SEQUENCE;
-        keepsMessage = isSequence && length <= SHOWN_BYTES_MAX - message.size();
+        boolean mayBeDer = message.size() > 0 || bytes[from] == DER_SEQUENCE || bytes[from] == DER_SET;
+        keepsMessage = mayBeDer && length <= SHOWN_BYTES_MAX - message.size();
         if (keepsMessage) {
             message.write(bytes, from, length);
         }
