@@ -68,7 +68,7 @@ with case("jar_signature_is_bound_to_its_signature_file"):
 with case("authenticode_signature_is_bound_to_its_digest"):
     Path("app.ps1").write_text("Write-Host 'hello'\r\n")
     Path("other.ps1").write_text("Remove-Item *\r\n")
-    command = f"osslsigncode sign -h sha256 -n Hello -certs root.crt -key root.key -in app.ps1 -out signed.ps1"
+    command = "osslsigncode sign -h sha256 -n Hello -certs root.crt -key root.key -in app.ps1 -out signed.ps1"
     run_cli("key generate-file --encoding reference-pem --path root.key --filter attr.label=root")
     with started(*command.split(), **PROVIDER) as program:
         number = program.request()

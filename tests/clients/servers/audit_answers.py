@@ -2,6 +2,7 @@
 
 import json
 import re
+from concurrent.futures import ThreadPoolExecutor
 import time
 from collections import Counter
 from pathlib import Path
@@ -170,12 +171,24 @@ with case("cbom_names_primitives_curves_and_the_cluster"):
     assert (material["state"], algorithm["oid"], facts) == ("active", "1.3.132.0.34", ["signature", "secp384r1", "384", 0]), algorithm
     assert cbom["metadata"]["component"]["name"].startswith("cluster-") and '"unknown"' not in json.dumps(cbom)
 
+with case("early_refusal_is_logged_and_a_retried_write_is_none"):
+    other = shop.create_key()["KeyMetadata"]["KeyId"]
+    with raises(ClientError):
+        shop.decrypt(KeyId=other, CiphertextBlob=b"x", GrantTokens=["bad"])
+    with ThreadPoolExecutor(3) as threads:
+        list(threads.map(lambda it: shop.tag_resource(KeyId=other, Tags=[{"TagKey": f"t{it}", "TagValue": ""}]), range(6)))
+    assert operations("--key", other, "--refused") == [("shop", "Decrypt", "InvalidGrantTokenException")]
+
+with case("destruction_has_the_names_that_end"):
+    [destruction] = [it for it in query("--key", "volume") if it.get("claimed_caller", {}).get("operation") == "Destroy" and "error" not in it]
+    assert "volume" in json.dumps(destruction["aliases"]) and own in json.dumps(destruction["labels"]), destruction
+
 with case("flood_of_refusals_is_limited_and_reported"):
     def is_limited():
         for _ in range(60):
             with raises(ClientError):
                 stranger.describe_key(KeyId=key)
-        ran = attempt("audit", "query", "--dir", "prod", "--refused", "--strict", env=AUDITOR)
+        ran = attempt("audit", "query", "--dir", "prod", "--caller", "stranger", "--strict", env=AUDITOR)
         return ran.returncode == 1 and "rate limit" in ran.stderr
     wait_for("the limit is reached", is_limited)
 

@@ -95,6 +95,16 @@ with case("missing_file_is_a_gap_only_for_its_time"):
     ran = attempt("audit", "query", "--dir", "prod", "--archive", "incomplete", "--strict", *period(2), env=ADMIN)
     assert ran.returncode == 1 and "not read" in ran.stderr, ran.stderr
 
+with case("false_index_entries_hide_nothing_and_fail_the_verification"):
+    shutil.copytree("archive", "forged")
+    for file in Path("forged").glob("*/*.audit"):
+        for times in ["0_0", "9_9"]:
+            (file.parent / "index" / f"{file.stem}_{times}_00.index").touch()
+    assert signatures(1, "--archive", "forged") == SIGNATURES + 1
+    strongroom("audit", "verify", "--dir", "prod", "archive")
+    ran = attempt("audit", "verify", "--dir", "prod", "forged")
+    assert ran.returncode == 1 and "its index is false" in ran.stderr, ran.stderr
+
 if command := os.environ.get("MEASURE"):
     os.system(command.replace("PERIOD", " ".join(period(5))))
 finish("audit_periods")

@@ -12,10 +12,16 @@ use strongroom_vault::{Command, Handle, State, UserId};
 const LABELLED_KEYS_MAX: usize = 32;
 /// The same for links, of up to 24 bytes each.
 const LINKS_MAX: usize = 2048;
+/// The names of a deleted KMS key or KMIP object, of up to 1 KiB each.
+const ENDED_NAMES_MAX: usize = 64;
 
 /// Adds the labels that the record's keys have in `state`, unless it has them already.
 pub(crate) fn add_labels(record: &mut ChangeRecord, state: &State) {
-    for &handle in record.handles.iter().take(LABELLED_KEYS_MAX) {
+    add_labels_of(record.handles.clone(), record, state);
+}
+
+fn add_labels_of(handles: Vec<u64>, record: &mut ChangeRecord, state: &State) {
+    for handle in handles.into_iter().take(LABELLED_KEYS_MAX) {
         let object = state.object(Handle(handle)).filter(|object| state.shows_names_of(object));
         let Some(object) = object else { continue };
         let label = KeyLabel { handle, label: String::from_utf8_lossy(&object.meta.label).into() };
@@ -40,18 +46,24 @@ pub(crate) fn add_links(record: &mut ChangeRecord, state: &State) {
 /// Adds the KMS keys and KMIP objects whose records a command changes, and the names that it gives them or takes away.
 pub(crate) fn add_gateway_keys(record: &mut ChangeRecord, state: &State, command: &Command) {
     let mut changed: Vec<(&str, &UserRecordContent)> = Vec::new();
+    let mut ending = Vec::new();
     match command {
         Command::WriteRecords { transaction } => {
-            let names = transaction.puts.iter().map(|put| &put.name).chain(&transaction.deletes);
-            let stored = names.filter_map(|name| state.user_record(UserId(record.user), name));
+            let stored = |name: &String| state.user_record(UserId(record.user), name);
+            let replaced = transaction.puts.iter().filter_map(|put| stored(&put.name));
             changed.extend(transaction.puts.iter().map(|put| (&*put.name, &put.content)));
-            changed.extend(stored.map(|it| (&*it.name, &it.content)));
+            changed.extend(replaced.map(|it| (&*it.name, &it.content)));
+            ending.extend(transaction.deletes.iter().filter_map(stored));
         }
-        Command::RunSchedule { record: id, .. } => {
-            changed.extend(state.user_record_by_id(*id).map(|it| (&*it.name, &it.content)));
-        }
+        Command::RunSchedule { record: id, .. } => ending.extend(state.user_record_by_id(*id)),
         _ => {}
     }
+    // A record's keys and names go with it, and a query of an earlier period must still learn them.
+    let children = ending.iter().flat_map(|it| state.user_records(it.owner, &it.name, ""));
+    let names = children.filter(|it| it.content.key_name(&it.name).is_some()).take(ENDED_NAMES_MAX);
+    changed.extend(ending.iter().copied().chain(names).map(|it| (&*it.name, &it.content)));
+    let held = ending.iter().flat_map(|it| it.keys.iter().rev()).map(|key| key.handle.0);
+    add_labels_of(held.collect(), record, state);
     for (name, content) in changed.into_iter().filter(|(name, _)| !name.starts_with(USAGE_PREFIX)) {
         let Some(id) = key_id(name).or_else(|| key_id(&content.parent)) else { continue };
         if !record.key_ids.iter().any(|known| known == id) {

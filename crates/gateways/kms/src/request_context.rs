@@ -179,7 +179,7 @@ impl<'a> RequestContext<'a> {
             && KmsProtocol::refusal(error).is_some();
         // An emulator makes a key for some aliases.
         if is_early && !self.account.is_emulator {
-            for member in ["KeyId", "TargetKeyId", "AliasName"] {
+            for member in ["KeyId", "SourceKeyId", "DestinationKeyId", "TargetKeyId", "AliasName"] {
                 let _ = self.named(member);
             }
         }

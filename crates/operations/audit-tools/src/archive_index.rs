@@ -1,15 +1,18 @@
 //! An archive's index: for each file, a small one whose name has its period. So a listing tells which files a query needs.
 //!
-//! `docs/spec/audit.md` has the format. The index is derived: without it a query reads more, and answers the same.
+//! `docs/spec/audit.md` has the format. The index is derived: without it a query reads more. It is not signed, so
+//! verification derives it again.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
-use std::path::Path;
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::path::{Path, PathBuf};
 
 use prost::Message as _;
 use strongroom_audit::records::{ChangeRecord, PrunedRecord, StartRecord};
 use strongroom_audit::{Checkpoint, Record, RecordKind, uses};
 use strongroom_aws::storage::Storage;
+use strongroom_provisioner::{Error, Result};
 
 /// Below the cluster's directory.
 const DIRECTORY: &str = "index";
@@ -54,24 +57,79 @@ impl IndexEntry {
 }
 
 /// The entries of a cluster's archived files, by their names.
-pub(crate) fn list(storage: &Storage, cluster: &str) -> io::Result<BTreeMap<String, IndexEntry>> {
+pub(crate) fn list(storage: &Storage, cluster: &str) -> io::Result<FileEntries> {
     let files = storage.list(&format!("{cluster}/{DIRECTORY}"))?;
-    Ok(files.iter().filter_map(|(name, _)| IndexEntry::parse(name)).collect())
+    Ok(by_file(files.iter().map(|(name, _)| name.as_str())))
+}
+
+/// `None` for a file with several entries: whoever may add to the archive could hide its records behind a false one.
+pub(crate) type FileEntries = BTreeMap<String, Option<IndexEntry>>;
+
+fn by_file<'a>(names: impl Iterator<Item = &'a str>) -> FileEntries {
+    let mut entries = FileEntries::new();
+    for (file, entry) in names.filter_map(IndexEntry::parse) {
+        entries.entry(file).and_modify(|it| *it = None).or_insert(Some(entry));
+    }
+    entries
+}
+
+/// Compares the index beside verified files with their records.
+#[derive(Default)]
+pub(crate) struct IndexChecker {
+    by_directory: BTreeMap<PathBuf, FileEntries>,
+}
+
+impl IndexChecker {
+    /// Runs `verify`, which passes on the records of the file at `path`. Fails if the file's index is another than theirs.
+    pub(crate) fn check<T>(
+        &mut self,
+        path: &Path,
+        verify: impl FnOnce(&mut dyn FnMut(&Record)) -> Result<T>,
+    ) -> Result<T> {
+        let directory = path.parent().unwrap_or(path);
+        let file = path.file_name().unwrap_or_default().to_string_lossy();
+        let entries = self.by_directory.entry(directory.to_owned()).or_insert_with(|| {
+            let listed = directory.join(DIRECTORY).read_dir().into_iter().flatten().flatten();
+            let names = Vec::from_iter(listed.map(|it| it.file_name().display().to_string()));
+            by_file(names.iter().map(String::as_str))
+        });
+        let Some(&entry) = entries.get(&*file) else { return verify(&mut |_| {}) };
+        let scratch =
+            tempfile::tempdir().map_err(Error::io("cannot make a temporary directory"))?;
+        let mut derived = IndexBuilder::new(scratch.path());
+        let verified = verify(&mut |record| derived.add(record))?;
+        derived.lines.and_then(|mut it| it.flush()).map_err(Error::file(&derived.path))?;
+        let stored = directory.join(derived.entry.path(".", &file));
+        if entry != Some(derived.entry) || !have_same_bytes(&stored, &derived.path) {
+            return Err(Error::file(path)(format!(
+                "the file is good, but its index is false, and may hide its records from queries: delete {}/{}_*",
+                directory.join(DIRECTORY).display(),
+                file.trim_end_matches(".audit")
+            )));
+        }
+        Ok(verified)
+    }
+}
+
+fn have_same_bytes(one: &Path, other: &Path) -> bool {
+    let bytes =
+        |path| File::open(path).map(|it| io::BufReader::new(it).bytes().map(io::Result::ok));
+    bytes(one).is_ok_and(|one| bytes(other).is_ok_and(|other| one.eq(other)))
 }
 
 /// Makes the index file of one archived file from its records.
 pub(crate) struct IndexBuilder {
     entry: IndexEntry,
     /// A file may have millions of records that belong here.
-    lines: io::Result<io::BufWriter<std::fs::File>>,
-    path: std::path::PathBuf,
+    lines: io::Result<io::BufWriter<File>>,
+    path: PathBuf,
 }
 
 impl IndexBuilder {
     /// It keeps its records in `scratch_dir`.
     pub(crate) fn new(scratch_dir: &Path) -> Self {
         let path = scratch_dir.join(DIRECTORY);
-        let lines = std::fs::File::create(&path).map(io::BufWriter::new);
+        let lines = File::create(&path).map(io::BufWriter::new);
         let lines = lines.and_then(|mut file| writeln!(file, "{FIRST_LINE}").map(|()| file));
         let entry =
             IndexEntry { from_ms: u64::MAX, to_ms: 0, has_members: false, has_names: false };

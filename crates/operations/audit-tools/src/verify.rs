@@ -12,6 +12,7 @@ use strongroom_files::escape;
 use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
+use crate::archive_index::IndexChecker;
 use crate::source;
 
 /// Checks the files, one by one and against one another, and says what they prove.
@@ -24,10 +25,10 @@ pub fn run(
     allow_missing: &[String],
     progress: &Progress,
 ) -> Result {
-    let mut reports = Vec::new();
+    let (mut reports, mut index) = (Vec::new(), IndexChecker::default());
     progress.set(json!({ "files": [], "missing": [] }));
     for (path, _) in &in_order(files)? {
-        let report = verify_part(trust, path, |_| {})?;
+        let report = index.check(path, |each| verify_part(trust, path, each))?;
         // After an earlier file of the chain, `compare` names exactly what is missing.
         if reports.last().is_none_or(|run: &VerifyReport| run.chain_id != report.chain_id) {
             check_beginning(&report, path)?;

@@ -28,9 +28,9 @@ pub(super) fn run(
 ) -> Result<Value> {
     match command {
         RequestCommand::List => list(session),
-        RequestCommand::Show { id, out } => {
+        RequestCommand::Show { id, out, data } => {
             let request = find(session, *id)?;
-            let (review, mut shown) = described(&request)?;
+            let (review, mut shown) = described(&request, data.as_deref())?;
             shown["details"] = Value::from_iter(review.lines());
             if let Some(path) = out {
                 export(path, *id, request.statement)?;
@@ -131,7 +131,7 @@ fn list(session: &mut Session) -> Result<Value> {
         for request in &reply.requests {
             // One that can't be decoded must not hide the others.
             let unknown = |error: Error| json!({ "id": request.id, "error": error.to_string() });
-            shown.push(described(request).map_or_else(unknown, |(_, shown)| shown));
+            shown.push(described(request, None).map_or_else(unknown, |(_, shown)| shown));
         }
         match reply.requests.last() {
             Some(last) if reply.more => page.after = last.id,
@@ -148,8 +148,8 @@ pub(super) fn find(session: &mut Session, id: u32) -> Result<RequestInfo> {
     reply.requests.into_iter().next().ok_or(Error::UnexpectedReply("ListRequests"))
 }
 
-fn described(request: &RequestInfo) -> Result<(ApprovalReview, Value)> {
-    let (review, statement) = ApprovalReview::of_request(&request.statement, None)?;
+fn described(request: &RequestInfo, data: Option<&Path>) -> Result<(ApprovalReview, Value)> {
+    let (review, statement) = ApprovalReview::of_request(&request.statement, data)?;
     let mut shown = progress(request);
     shown["action"] = json!(review.summary);
     shown["requester"] = json!(statement.requester);

@@ -56,8 +56,17 @@ pub(super) fn describe(
     let mut cms_content = None;
     match (data, signed.as_ref().map(|it| &it.digest)) {
         (Some(path), Some(Some(digest))) => {
-            let words = compare_cms(path, digest, &content)?;
-            cms_content = words.inspect(|it| add("checked", format!("the signature is for {it}")));
+            cms_content = compare_cms(path, digest, &content)?;
+            match &cms_content {
+                Some(words) => add("checked", format!("the signature is for {words}")),
+                None => add(
+                    "NOT checked",
+                    format!(
+                        "{:?} has only the signature's attributes: get the file that they are about",
+                        path.display()
+                    ),
+                ),
+            }
         }
         (Some(path), _) => {
             let (words, start) = compare(path, input, salt)?;

@@ -58,6 +58,9 @@ pub(crate) enum RequestCommand {
         /// Also write the request to this file, for an approver without a network.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
+        /// Fail unless the request is for this file's content, or for its digest.
+        #[arg(long, value_name = "FILE")]
+        data: Option<PathBuf>,
     },
     /// Read a request, and approve it with your key.
     Approve {

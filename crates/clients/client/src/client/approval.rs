@@ -124,6 +124,12 @@ impl ClientState {
         deadline: Instant,
     ) -> Result<Option<Outcome>, Error> {
         loop {
+            // A request that is filed late must not outlive its program.
+            let left = deadline.saturating_duration_since(Instant::now()).as_secs() + 1;
+            for intent in request.intent.iter_mut().filter(|it| it.is_of_program) {
+                intent.lifetime_seconds =
+                    intent.lifetime_seconds.min(left.try_into().unwrap_or(u32::MAX));
+            }
             let (id, message) = match self.request(request) {
                 Err(Error::Pending { id, message }) => (id, message),
                 result => return result,
@@ -152,6 +158,12 @@ impl ClientState {
                 Ok(_) => return Err(UnexpectedReply("ListRequests").into()),
                 Err(Error::Connection(_) | Error::Hsm { status: CKR_DEVICE_ERROR, .. }) => {}
                 Err(Error::Hsm { status: CKR_FUNCTION_FAILED, .. }) if is_late => {}
+                Err(Error::Hsm { status: status @ CKR_FUNCTION_FAILED, .. }) => {
+                    let message = format!(
+                        "request {id} was cancelled, has expired, or has made room for a later one of its user: run the program again"
+                    );
+                    return Err(Error::Hsm { status, message });
+                }
                 Err(error) => return Err(error),
             }
             if is_late {

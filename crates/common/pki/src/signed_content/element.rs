@@ -1,6 +1,6 @@
 //! Splits DER into elements without decoding them, so that one that can't be read hides no other.
 
-use der::{Decode as _, Length, Reader as _, SliceReader};
+use der::Decode as _;
 use strongroom_files::hex;
 use x509_cert::time::Time;
 
@@ -31,13 +31,21 @@ impl<'a> Element<'a> {
         Self::split(der).filter(|(_, rest)| rest.is_empty()).map(|(element, _)| element)
     }
 
+    /// It takes a length that is longer than it need be, as OpenSSL does.
     fn split(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
-        let (&tag, after_tag) = bytes.split_first().filter(|(tag, _)| *tag & 0x1f != 0x1f)?;
-        let mut reader = SliceReader::new(after_tag).ok()?;
-        let length = usize::try_from(Length::decode(&mut reader).ok()?).ok()?;
-        let start = 1 + usize::try_from(reader.position()).ok()?;
-        let (der, rest) = bytes.split_at_checked(start.checked_add(length)?)?;
-        Some((Self { tag, value: &der[start..], der }, rest))
+        let [tag, first, after @ ..] = bytes else { return None };
+        let (length, start) = match *first {
+            _ if tag & 0x1f == 0x1f => return None,
+            0..0x80 => (usize::from(*first), 2),
+            0x80 => return None,
+            _ => {
+                let digits = after.get(..usize::from(first & 0x7f))?;
+                let append = |sum: usize, it: &u8| sum.checked_mul(256)?.checked_add((*it).into());
+                (digits.iter().try_fold(0, append)?, 2 + digits.len())
+            }
+        };
+        let (der, rest) = bytes.split_at_checked(length.checked_add(start)?)?;
+        Some((Self { tag: *tag, value: &der[start..], der }, rest))
     }
 
     pub(super) fn with_tag(self, tag: u8) -> Option<Self> {
@@ -46,13 +54,18 @@ impl<'a> Element<'a> {
 
     /// The elements that make up its whole value.
     pub(super) fn children(self) -> Option<Vec<Self>> {
+        let (children, rest) = self.leading_children();
+        rest.is_empty().then_some(children)
+    }
+
+    /// The elements that its value begins with, and the bytes after them.
+    fn leading_children(self) -> (Vec<Self>, &'a [u8]) {
         let (mut children, mut rest) = (Vec::new(), self.value);
-        while !rest.is_empty() {
-            let (child, after) = Self::split(rest)?;
+        while let Some((child, after)) = Self::split(rest) {
             children.push(child);
             rest = after;
         }
-        Some(children)
+        (children, rest)
     }
 
     pub(super) fn sequence(self) -> Option<Vec<Self>> {
@@ -125,9 +138,12 @@ impl<'a> Element<'a> {
         separator: &str,
         words: impl Fn(Self) -> Option<String>,
     ) -> Option<String> {
-        Some(
-            Vec::from_iter(self.children()?.into_iter().map(|it| it.shown(&words))).join(separator),
-        )
+        let (children, rest) = self.leading_children();
+        if children.is_empty() && !rest.is_empty() {
+            return None;
+        }
+        let shown = children.into_iter().map(|it| it.shown(&words));
+        Some(Vec::from_iter(shown.chain((!rest.is_empty()).then(|| bytes(rest)))).join(separator))
     }
 }
 

@@ -17,6 +17,8 @@ const EXTENSIONS: &[(&str, &str, Words)] = &[
     ("2.5.29.14", "subject key id", |it| Some(hex(it.with_tag(OCTET_STRING)?.value))),
     ("2.5.29.15", "key usage", |it| flags(it.with_tag(BIT_STRING)?, &KEY_USAGES)),
     ("2.5.29.16", "private key's period", private_key_period),
+    // Its obsolete form.
+    ("2.5.29.7", OTHER_NAMES, |it| general_names(it.with_tag(SEQUENCE)?)),
     ("2.5.29.17", OTHER_NAMES, |it| general_names(it.with_tag(SEQUENCE)?)),
     ("2.5.29.18", "issuer's other names", |it| general_names(it.with_tag(SEQUENCE)?)),
     ("2.5.29.19", CA, basic_constraints),

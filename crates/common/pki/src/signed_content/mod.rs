@@ -26,7 +26,9 @@ use self::element::{
 use self::extensions::{CA, OTHER_NAMES, WINDOWS_ACCOUNT};
 use self::names::distinguished_name;
 
+const CHALLENGE_PASSWORD: &str = "1.2.840.113549.1.9.7";
 const EXTENSION_REQUEST: &str = "1.2.840.113549.1.9.14";
+const MICROSOFT_EXTENSION_REQUEST: &str = "1.3.6.1.4.1.311.2.1.14";
 
 /// The fields of something that is to be signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -160,11 +162,17 @@ impl SignedContent {
         content.add_key(key.with_tag(SEQUENCE)?);
         for attribute in attributes.with_tag(0xa0)?.children()? {
             let [id, values] = attribute.sequence()?[..] else { return None };
-            if id.oid()? != EXTENSION_REQUEST {
-                // Such as a challenge password, which the request must then not carry to its approvers.
-                return None;
+            match &*id.oid()? {
+                // The request must not carry that to its approvers.
+                CHALLENGE_PASSWORD => return None,
+                EXTENSION_REQUEST | MICROSOFT_EXTENSION_REQUEST => {
+                    values.children()?.into_iter().for_each(|it| content.add_extensions(it));
+                }
+                id => {
+                    let words = values.shown(|it| it.list(", ", Element::quoted_text));
+                    content.add(&format!("attribute {id}"), words);
+                }
             }
-            values.children()?.into_iter().for_each(|it| content.add_extensions(it));
         }
         Some(content)
     }

@@ -157,6 +157,24 @@ fn csr_with_a_challenge_password_is_not_parsed() {
 }
 
 #[test]
+fn csr_with_another_attribute_is_parsed() {
+    let csr = request("1.2.840.113549.1.9.2", b"\x0c\x04shop");
+    assert!(lines(&csr).contains(&"attribute 1.2.840.113549.1.9.2: \"shop\"".to_owned()));
+}
+
+#[test]
+fn badly_encoded_name_hides_no_other() {
+    for (names, expected) in [
+        (&b"\x30\x07\x82\x01a\x82\x81\x01b"[..], "DNS \"a\", DNS \"b\""),
+        (b"\x30\x06\x82\x01a\x82\x80b", "DNS \"a\", DER 828062"),
+    ] {
+        let leaf = certificate("web", &[&extension("2.5.29.17", names)]);
+        let summary = SignedContent::parse(&leaf).unwrap().summary();
+        assert!(summary.ends_with(expected), "{summary}");
+    }
+}
+
+#[test]
 fn trailing_or_missing_bytes_are_refused() {
     let leaf = certificate("web", &[&extension("2.5.29.19", b"\x30\x00")]);
     for whole in [leaf, revocation_list(), ca_request()] {

@@ -163,8 +163,8 @@ impl Connection {
         Ok(Command::Requested { id: request.id, arguments_hash, command: Box::new(command) })
     }
 
-    /// At the user's limit, cancels its oldest request that a program has filed and nobody has signed. A program that was
-    /// killed can't do that.
+    /// At the user's limit, cancels its oldest request that a program has filed, if possible one that nobody has signed.
+    /// A program that was killed can't do that.
     fn displace_programs_request(&mut self) -> Result<(), Error> {
         let displaced = self.view(|state, who| {
             let own = Vec::from_iter(
@@ -173,8 +173,8 @@ impl Connection {
             // The vault displaces a denied one.
             let is_full =
                 own.len() >= REQUESTS_PER_USER_MAX && own.iter().all(|it| it.denied_by.is_none());
-            let unsigned = own.into_iter().filter(|it| is_full && it.signed_by.is_empty());
-            Ok(unsigned.filter(|it| is_of_program(it)).map(|it| it.id).min())
+            let of_programs = own.into_iter().filter(|it| is_full && is_of_program(it));
+            Ok(of_programs.min_by_key(|it| (!it.signed_by.is_empty(), it.id)).map(|it| it.id))
         })?;
         match displaced.map(|id| self.step(self.actor(), RequestCommand::Cancel(id).into())) {
             // Another call may have displaced the same one. The filing then says that the user is at its limit.

@@ -162,6 +162,10 @@ impl Operation {
     }
 
     pub(crate) fn run(&self, ctx: &RequestContext<'_>) -> Result<Document> {
+        self.check_and_run(ctx).inspect_err(|error| ctx.find_refused_keys(error))
+    }
+
+    fn check_and_run(&self, ctx: &RequestContext<'_>) -> Result<Document> {
         if let Some(member) =
             ["Recipient", "CustomKeyStoreId", "XksKeyId"].into_iter().find(|it| ctx.input.has(it))
         {
@@ -185,7 +189,7 @@ impl Operation {
             );
         }
         fixture::check_material_tag(ctx)?;
-        let output = (self.function)(ctx).inspect_err(|error| ctx.find_refused_keys(error))?;
+        let output = (self.function)(ctx)?;
         if self.needs == Use {
             // Only the use itself shows whether a ciphertext or a signature is good.
             ctx.stop_dry_run()?;

@@ -94,7 +94,7 @@ impl ClusterLogs {
         for (name, _) in files {
             let Some(file) = ArchivedFile::parse(&name) else { continue };
             let log = self.logs.entry((file.hsm_id.to_owned(), file.chain.to_owned())).or_default();
-            let entry = index.remove(&name);
+            let entry = index.remove(&name).flatten();
             log.files.push((name, entry));
         }
         if self.logs.is_empty() {

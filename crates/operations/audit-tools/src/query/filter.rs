@@ -14,6 +14,7 @@ use strongroom_pki::calendar;
 use strongroom_provisioner::{Result, bail};
 
 use strongroom_vault::Handle;
+use strongroom_vault::user_records::CKR_RECORD_CHANGED;
 
 use super::NameIndex;
 use super::names::caller_names;
@@ -87,6 +88,17 @@ impl RecordMatcher {
     #[must_use]
     pub fn since_ms(&self) -> u64 {
         self.times_ms.as_ref().map_or(0, |times| times.start)
+    }
+
+    /// The period in words, if the filter has one. It shows how `3m` was read.
+    #[must_use]
+    pub fn period_text(&self) -> Option<String> {
+        let Range { start, end } = self.times_ms.clone()?;
+        let from = if start == 0 { "the beginning".to_owned() } else { json::time(start) };
+        let to = if end == u64::MAX { "now".to_owned() } else { json::time(end) };
+        let in_minutes = self.filter.since.as_deref().and_then(|it| it.strip_suffix('m'));
+        let ago = in_minutes.map(|count| format!(" ({count} minutes ago)"));
+        Some(format!("from {from}{} to {to}", ago.unwrap_or_default()))
     }
 
     /// The times that match.
@@ -213,12 +225,13 @@ impl RecordMatcher {
     /// Says so if a record of the period shows that the logs lack some matches.
     pub(super) fn unlogged(&self, change: &ChangeRecord) -> Option<&'static str> {
         let is_of_older_hsm = change.command == "write-records"
+            && change.result == 0
             && change.caller.is_some()
             && change.key_ids.is_empty()
             && change.handles.is_empty();
         if !self.matches_time(Some(change.time_ms)) {
             None
-        } else if self.filter.refused && (change.is_at_rate_limit || change.unlogged_refusals > 0) {
+        } else if change.is_at_rate_limit || change.unlogged_refusals > 0 {
             Some(
                 "refusals have reached an HSM's rate limit in this period, and further ones have no record",
             )
@@ -374,7 +387,7 @@ impl RecordMatcher {
             && user.as_ref().is_none_or(is_user)
             && self.matches_caller(change.caller.as_deref())
             && command.as_ref().is_none_or(is_command)
-            && (!refused || change.result != 0)
+            && (!refused || change.result != 0 && change.result != CKR_RECORD_CHANGED)
             && self.matches_time(Some(change.time_ms))
     }
 

@@ -21,7 +21,8 @@ use super::{NameIndex, RecordFilter, RecordMatcher, UseSummary, live_names, name
 
 /// The refusals that no log has.
 pub const UNLOGGED_REFUSALS: &str = "the logs never have: refusals of KMS and KMIP requests without a valid credential, or that are \
-    throttled, unreadable, or about an unknown alias or ciphertext (the gateways' event files have those); refusals \
+    throttled, unreadable, or about an unknown alias or ciphertext (the gateways' event files have those); the key of \
+    a refused XKS request, and such a request at all if its key is disabled or not the access key's; refusals \
     without a login; and what Java, OpenSSL or a library or gateway before version 0.6.0 refuses without asking an HSM";
 
 /// The periods, in seconds, in which the newest records are looked for before all time.
@@ -32,6 +33,8 @@ pub struct ClusterSearch {
     logs: ClusterLogs,
     matcher: RecordMatcher,
     names: NameIndex,
+    /// Whether the answer has only uses of keys, so that missing changes don't matter.
+    is_of_uses: bool,
     /// What the last pass has read and missed.
     pub report: SearchReport,
     /// Called for each record that is read.
@@ -95,6 +98,7 @@ impl ClusterSearch {
             logs,
             matcher,
             names,
+            is_of_uses: false,
             report: SearchReport::default(),
             progress: Box::new(|| {}),
         })
@@ -105,6 +109,7 @@ impl ClusterSearch {
     /// # Errors
     /// If a name is unknown, the matches can't be sorted, or the closure's.
     pub fn in_time_order(&mut self, mut print: impl FnMut(Value) -> Result) -> Result {
+        self.is_of_uses = false;
         let order = self.read(|order: &mut TimeOrder, it| {
             order.add(it.position, it.matcher.matching(it.reader, it.record))
         })?;
@@ -127,6 +132,7 @@ impl ClusterSearch {
         count: usize,
         is_wanted: impl Fn(&Value) -> bool,
     ) -> Result<SearchResult> {
+        self.is_of_uses = false;
         let period_ms = self.matcher.period_ms();
         let end_ms = period_ms.end.min(calendar::now() * 1000);
         let starts = RECENT_SECONDS.map(|seconds| end_ms.saturating_sub(seconds * 1000));
@@ -188,6 +194,7 @@ impl ClusterSearch {
         &mut self,
         add: impl Fn(&mut T, &AttributedUse<'_>),
     ) -> Result<(SearchResult, T)> {
+        self.is_of_uses = true;
         let (summary, folded) = self.read(|(summary, folded): &mut (UseSummary, T), it| {
             for one in it.matcher.matching_uses(it.reader, it.record) {
                 summary.add(&one);
@@ -205,7 +212,7 @@ impl ClusterSearch {
         &mut self,
         mut add: impl FnMut(&mut T, PassRecord<'_>) -> Result,
     ) -> Result<T> {
-        let Self { logs, matcher, names, report, progress } = self;
+        let Self { logs, matcher, names, is_of_uses, report, progress } = self;
         loop {
             let (mut answer, mut reader, mut found) =
                 (T::default(), UseReader::default(), PassFindings::default());
@@ -247,7 +254,7 @@ impl ClusterSearch {
             let mut warnings = coverage.gaps_since(matcher.since_ms());
             let unknown = matcher.unknown_key(names).or_else(|| matcher.unknown_user(names));
             warnings.extend(matcher.unnamed(names, &found.used).filter(|_| unknown.is_none()));
-            warnings.extend(found.unlogged.into_iter().map(str::to_owned));
+            warnings.extend(found.unlogged.into_iter().filter(|_| !*is_of_uses).map(str::to_owned));
             *report =
                 SearchReport { keys: matcher.named_keys(names), read: coverage.read, warnings };
             if let Some(problem) = unknown {
@@ -271,8 +278,8 @@ impl ClusterSearch {
 impl PassFindings {
     fn add(&mut self, matcher: &RecordMatcher, record: &Record) {
         self.used.extend(matcher.users_and_keys(record));
-        let RecordFilter { key, refused, .. } = matcher.filter();
-        if (*refused || key.is_some())
+        let RecordFilter { key, caller, refused, .. } = matcher.filter();
+        if (*refused || key.is_some() || caller.is_some())
             && matches!(record.kind, RecordKind::Change | RecordKind::Event)
         {
             let change = ChangeRecord::decode(&*record.body).unwrap_or_default();

@@ -210,16 +210,16 @@ fn uses(summary: &LogSummary) -> ReportSection {
 }
 
 fn refused_requests(summary: &LogSummary) -> ReportSection {
-    let rows = summary.refused_requests.iter().map(|((key_ids, caller, operation, error), events)| {
+    let rows = summary.refused_requests.iter().map(|((key_ids, [user, caller, operation, error]), events)| {
         let row =
-            json!({ "key_ids": key_ids, "caller": caller, "operation": operation, "error": error });
+            json!({ "key_ids": key_ids, "user": user, "caller": caller, "operation": operation, "error": error });
         with_counts(row, events)
     });
     ReportSection {
         id: "refused_requests",
         title: "Requests that a gateway has refused",
         requirements: "PCI DSS 10.2.1.4",
-        note: "What the HSM has refused is among the uses and the changes. Callers without a valid credential are not logged.",
+        note: "Each is the claim of the gateway that logs in as this user, about that user's keys. What the HSM has refused is among the uses and the changes. Callers without a valid credential are not logged.",
         rows: rows.collect(),
     }
 }

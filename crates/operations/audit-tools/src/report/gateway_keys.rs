@@ -31,6 +31,7 @@ pub(super) fn section(inventory: &Inventory) -> Option<ReportSection> {
                 "key_id": key_id(&record.name),
                 "name": entry.map(|(_, key)| key.name()),
                 "key": entry.map(|(_, key)| reference(key.whole_key())),
+                "owner": record.owner,
                 "caller": principal,
                 "may_use": uses,
                 "may_change": changes,

@@ -13,6 +13,7 @@ use strongroom_audit::uses::{self, KeyOperation};
 use strongroom_audit::{Record, RecordKind, VerifyReport, is_management, join};
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_vault::Handle;
+use strongroom_vault::user_records::CKR_RECORD_CHANGED;
 
 use crate::verify;
 
@@ -76,8 +77,8 @@ pub(crate) struct LogSummary {
     pub changes: BTreeMap<(u64, u64, Option<RecordLocation>), (RecordLocation, ChangeRecord)>,
     /// By key, user, claimed caller and function. Session keys count as one key, `None`.
     pub uses: BTreeMap<(Option<u64>, u32, Option<String>, KeyOperation), EventCount>,
-    /// The requests that gateways have refused, by key ids, caller, operation and error.
-    pub refused_requests: BTreeMap<(Vec<String>, String, String, String), EventCount>,
+    /// The requests that gateways have refused, by key ids, gateway's user, caller, operation and error.
+    pub refused_requests: BTreeMap<(Vec<String>, [String; 4]), EventCount>,
     /// The refusals at which a rate limit began to leave others out.
     pub rate_limited: EventCount,
     pub(crate) mechanisms: BTreeMap<u64, EventCount>,
@@ -207,9 +208,12 @@ impl LogSummary {
             _ if !self.period.contains(&at.time_ms) => {}
             REFUSE_REQUEST => {
                 let Caller { principal, operation, .. } = *change.caller.unwrap_or_default();
-                let request = (change.key_ids, principal, operation, change.error);
+                let request =
+                    (change.key_ids, [change.user_name, principal, operation, change.error]);
                 self.refused_requests.entry(request).or_default().add(at, 1, true);
             }
+            // Two writers have met, and the gateway tries again.
+            "write-records" if change.result == CKR_RECORD_CHANGED => {}
             "renew-login" | "assume-kms-role" if is_done => {}
             "login" | "renew-login" | "assume-kms-role" => {
                 let address = change

@@ -51,6 +51,7 @@ pub(super) fn run(options: QueryOptions) -> Result {
     if summary && !matcher.can_match_uses() {
         bail!("--summary sums uses of keys, which this --command or --kind leaves out");
     }
+    matcher.period_text().inspect(|period| eprintln!("period: {period}"));
     let report = if !files.is_empty() {
         let source =
             if summary { RecordSource::DistinctFiles(files) } else { RecordSource::Files(files) };

@@ -121,7 +121,7 @@ impl UserSession {
     pub fn describe_request(&mut self, id: u32) -> SessionResult<Vec<String>> {
         let shown = requests::run(
             &mut self.session,
-            &RequestCommand::Show { id, out: None },
+            &RequestCommand::Show { id, out: None, data: None },
             &mut self.terminal,
         )?;
         Ok(texts(&shown["details"]))
