@@ -36,6 +36,8 @@ pub fn jars(name: &str, pom: &Path) -> PathBuf {
 #[derive(Debug)]
 pub struct Java {
     class_path: String,
+    /// The launcher.
+    java: String,
 }
 
 impl Java {
@@ -45,26 +47,49 @@ impl Java {
     /// If they don't compile, or there is no provider to compile them with.
     #[must_use]
     pub fn compiled(scratch: &Scratch, folder: &str) -> Self {
+        Self::compile(&scratch.file(&folder.replace('/', "-")), &sources().join(folder), "")
+    }
+
+    /// The tests in `tests/clients/java` with their libraries, and the provider's own tests.
+    ///
+    /// # Panics
+    /// The same.
+    #[must_use]
+    pub fn with_libraries(scratch: &Scratch) -> Self {
+        let own = Self::compiled(scratch, "src/test/java");
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/java");
+        let libraries = jars("java-libraries", &folder.join("pom.xml"));
+        let more = format!(":{}:{}/*", own.class_path, libraries.display());
+        Self::compile(&scratch.file("java-libraries"), &folder, &more)
+    }
+
+    /// The same classes on another JDK.
+    #[must_use]
+    pub fn on(&self, java: &Path) -> Self {
+        Self { class_path: self.class_path.clone(), java: java.display().to_string() }
+    }
+
+    fn compile(classes: &Path, folder: &Path, more_class_path: &str) -> Self {
         let jar = release().join("strongroom-jce.jar");
         assert!(jar.exists(), "no strongroom-jce.jar: install a JDK and run `cargo xtask build`");
         // JUnit and Tomcat.
         let libraries = jars("java", &sources().join("pom.xml"));
-        let classes = scratch.file(&folder.replace('/', "-"));
-        let class_path =
-            format!("{}:{}:{}/*", classes.display(), jar.display(), libraries.display());
+        let (jar, libraries) = (jar.display(), libraries.display());
+        let class_path = format!("{}:{jar}:{libraries}/*{more_class_path}", classes.display());
         let mut files = Vec::new();
-        walk(&sources().join(folder), &mut files);
+        walk(folder, &mut files);
         program("javac")
-            .args(["--release", "17", "-encoding", "UTF-8", "-cp", &class_path, "-d"])
-            .arg(&classes)
+            .args(["-J-XX:TieredStopAtLevel=1", "-Xlint:all,-classfile,-path,-processing,-try"])
+            .args(["-Werror", "--release", "17", "-encoding", "UTF-8", "-cp", &class_path, "-d"])
+            .arg(classes)
             .args(files)
             .ok();
-        Self { class_path }
+        Self { class_path, java: "java".to_owned() }
     }
 
     /// `java CLASS …`, with the environment that `start` gives.
     pub fn run(&self, start: impl FnOnce(&str) -> Program, arguments: &[&str]) -> Program {
-        start("java").args(["-Xmx256m", "-cp"]).arg(&self.class_path).args(arguments)
+        start(&self.java).args(["-Xmx256m", "-cp"]).arg(&self.class_path).args(arguments)
     }
 
     /// Runs the JUnit tests of these classes, or all if none is named. Returns how many passed.

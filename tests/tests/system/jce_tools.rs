@@ -1,10 +1,12 @@
 //! The JDK's tools and TLS servers with keys in the HSM, over the JCE provider.
 
 use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
-use strongroom_tests::{Java, Program, Region, program, release};
+use strongroom_tests::{
+    Java, P256, Program, RSA_2048, Region, Token as _, conda, program, release,
+};
 
 const PASSWORD: &str = "changeit";
 
@@ -32,6 +34,12 @@ impl Store {
             ])
             .arg(&self.file)
             .args(arguments)
+    }
+
+    /// The same in the scratch directory, with the arguments in one line.
+    fn keytool(&self, program: &Path, line: &str) -> Program {
+        let arguments = Vec::from_iter(line.split(' '));
+        self.tool(&program.to_string_lossy(), &arguments).dir(self.region.scratch.path())
     }
 
     /// `keytool -genkeypair`, by the provider: the key is made in the HSM.
@@ -68,6 +76,54 @@ fn keytool_and_jarsigner_and_tls_servers_have_their_keys_in_the_hsm() {
     certified(&store, "brought");
     requests_and_jars(&store);
     tls_servers(&store);
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn keytool_gives_a_key_from_elsewhere_its_first_certificate() {
+    check_keys_from_elsewhere(Path::new("keytool"), &[("rsa", RSA_2048), ("ec", P256)]);
+}
+
+#[test]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
+fn keytool_of_jdk_25_takes_ml_dsa() {
+    let keytool = conda("openjdk-25", &["openjdk=25"]).join("bin/keytool");
+    let kinds = [("pq", "ml-dsa --mldsa-algorithm ML-DSA-65"), ("ed", "ec --curve ed25519")];
+    let store = check_keys_from_elsewhere(&keytool, &kinds);
+    let keytool = |line: &str| store.keytool(&keytool, line).text();
+    for (alias, kind) in [("a", "ML-DSA-44"), ("b", "ML-DSA -groupname ML-DSA-44")] {
+        keytool(&format!(
+            "-genkeypair -providerName CloudHSM -keypass {PASSWORD} -alias {alias} -dname CN=a -keyalg {kind}"
+        ));
+        assert!(keytool(&format!("-list -v -alias {alias}")).contains("algorithm name: ML-DSA-44"));
+    }
+}
+
+/// For each kind of key that `cloudhsm-cli` makes: a request and its reply, a self-signed certificate, and a clone.
+fn check_keys_from_elsewhere(keytool: &Path, kinds: &[(&str, &str)]) -> Store {
+    let region = Region::up("jce-first-certificate");
+    let store = Store { file: region.scratch.file("certificates.p12"), region };
+    let run = |line: &str| store.keytool(keytool, line).text();
+    run(&format!(
+        "-genkeypair -providerName CloudHSM -keypass {PASSWORD} -alias ca -dname CN=ca -keyalg EC -groupname secp256r1 -ext bc:c"
+    ));
+    for (label, kind) in kinds {
+        let own = format!("{label}-own");
+        for label in [*label, &own] {
+            let _ = store.region.key_file(label, kind);
+        }
+        run(&format!("-certreq -alias {label} -dname CN=shop -file request"));
+        assert!(!run(&format!("-list -v -alias {label}")).contains("Owner:"));
+        run("-gencert -alias ca -rfc -infile request -outfile reply");
+        run(&format!("-importcert -noprompt -alias {label} -file reply"));
+        assert!(run(&format!("-list -v -alias {label}")).contains("Owner: CN=shop\nIssuer: CN=ca"));
+        run(&format!("-selfcert -alias {own}"));
+        assert!(run(&format!("-list -v -alias {own}")).contains(&format!("Issuer: CN={own}")));
+        let clone = format!("-keyclone -alias {own} -dest {label}-new -new {PASSWORD}");
+        let warning = store.keytool(keytool, &clone).output().stderr;
+        assert!(String::from_utf8_lossy(&warning).contains(&format!("renamed to \"{label}-new\"")));
+    }
+    store
 }
 
 /// A certification authority answers a request, and the store takes the chain for its key.

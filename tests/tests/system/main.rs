@@ -53,6 +53,7 @@ mod import;
 mod java;
 mod jce;
 mod jce_kem;
+mod jce_libraries;
 mod jce_tools;
 mod jce_vectors;
 mod key_storage;

@@ -1,9 +1,7 @@
 package strongroom.jce;
 
 import java.security.AlgorithmParameters;
-import java.security.GeneralSecurityException;
 import java.security.InvalidAlgorithmParameterException;
-import java.security.ProviderException;
 import java.security.spec.AlgorithmParameterSpec;
 import java.util.Arrays;
 import javax.crypto.BadPaddingException;
@@ -192,15 +190,6 @@ final class BlockCipher extends HsmCipher {
 
     @Override
     AlgorithmParameters parameters() {
-        if (!kind.hasIv) {
-            return null;
-        }
-        try {
-            AlgorithmParameters parameters = AlgorithmParameters.getInstance(kind.block == 8 ? "DESede" : "AES");
-            parameters.init(new IvParameterSpec(iv));
-            return parameters;
-        } catch (GeneralSecurityException e) {
-            throw new ProviderException(e);
-        }
+        return kind.hasIv ? LocalParameters.of(kind.block == 8 ? "DESede" : "AES", new IvParameterSpec(iv)) : null;
     }
 }

@@ -15,12 +15,18 @@ import java.util.Collections;
 import java.util.Date;
 import java.util.HexFormat;
 import java.util.List;
+import java.util.Locale;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 
 /**
  * The certificates of a key store: an ordinary PKCS#12 file, whose aliases are hexadecimal, as that format does
  * not tell upper case from lower. The issuers of a chain follow with a number: {@code 6b6579}, {@code 6b6579.1}.
+ * Entries that other programs made are read under their plain aliases.
  */
 final class CertificateFile {
+    private static final Pattern ENCODED_NAME = Pattern.compile("((?:[0-9a-f]{2})*+)(?:\\.[0-9]+)?");
+
     private final KeyStore file;
 
     CertificateFile() {
@@ -53,24 +59,33 @@ final class CertificateFile {
     List<String> aliases() {
         List<String> aliases = new ArrayList<>();
         for (String name : Collections.list(look(KeyStore::aliases))) {
-            if (!name.contains(".")) {
-                aliases.add(plain(name));
+            String alias = decode(name);
+            if (alias == null ? get(name) != null : !name.contains(".")) {
+                aliases.add(alias == null ? name : alias);
             }
         }
         return aliases;
     }
 
-    /** A file that another program made may have other aliases. */
-    private static String plain(String name) {
-        try {
-            return new String(HexFormat.of().parseHex(name), StandardCharsets.UTF_8);
-        } catch (IllegalArgumentException e) {
-            return name;
+    /** The alias in a name that {@link #name} made; null for any other name, such as {@code 1} or {@code cafe}. */
+    private static String decode(String name) {
+        Matcher encoded = ENCODED_NAME.matcher(name);
+        if (!encoded.matches()) {
+            return null;
         }
+        String alias = new String(HexFormat.of().parseHex(encoded.group(1)), StandardCharsets.UTF_8);
+        boolean isText = alias.chars().allMatch(c -> !Character.isISOControl(c) || c == '\t' || c == '\n');
+        return isText && name(alias, 0).equals(encoded.group(1)) ? alias : null;
+    }
+
+    /** The name of the alias's first certificate in the file. */
+    private String storedName(String alias) {
+        String name = name(alias, 0);
+        return decode(alias.toLowerCase(Locale.ROOT)) != null || look(file -> file.containsAlias(name)) ? name : alias;
     }
 
     Certificate get(String alias) {
-        return look(file -> file.getCertificate(name(alias, 0)));
+        return look(file -> file.getCertificate(storedName(alias)));
     }
 
     /** Null if there is no certificate. */
@@ -79,7 +94,11 @@ final class CertificateFile {
         for (Certificate next; (next = at(alias, chain.size())) != null; ) {
             chain.add(next);
         }
-        return chain.isEmpty() ? null : chain.toArray(new Certificate[0]);
+        if (!chain.isEmpty() || get(alias) == null) {
+            return chain.isEmpty() ? null : chain.toArray(new Certificate[0]);
+        }
+        Certificate[] ofKeyEntry = look(file -> file.getCertificateChain(alias));
+        return ofKeyEntry == null ? new Certificate[] {get(alias)} : ofKeyEntry;
     }
 
     private Certificate at(String alias, int place) {
@@ -88,11 +107,11 @@ final class CertificateFile {
 
     String alias(Certificate certificate) {
         String name = look(file -> file.getCertificateAlias(certificate));
-        return name == null ? null : plain(name.replaceFirst("\\..*", ""));
+        return name == null || decode(name) == null ? name : decode(name);
     }
 
     Date date(String alias) {
-        Date date = look(file -> file.getCreationDate(name(alias, 0)));
+        Date date = look(file -> file.getCreationDate(storedName(alias)));
         return date == null ? new Date() : date;
     }
 
@@ -103,10 +122,20 @@ final class CertificateFile {
         }
     }
 
+    /** A private key that another program put into the file stays: it may be the only copy. */
     void remove(String alias) throws KeyStoreException {
         for (int place = 0; at(alias, place) != null; place++) {
             file.deleteEntry(name(alias, place));
         }
+        if (file.isCertificateEntry(storedName(alias))) {
+            file.deleteEntry(storedName(alias));
+        }
+    }
+
+    /** Removes the alias, with such a key too. */
+    void delete(String alias) throws KeyStoreException {
+        remove(alias);
+        file.deleteEntry(storedName(alias));
     }
 
     /** Nothing is written if there is no file: {@code keytool -keystore NONE}. */

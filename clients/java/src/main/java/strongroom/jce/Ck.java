@@ -9,6 +9,7 @@ final class Ck {
     static final long CKA_LABEL = 0x003;
     static final long CKA_UNIQUE_ID = 0x004;
     static final long CKA_VALUE = 0x011;
+    static final long CKA_CHECK_VALUE = 0x090;
     static final long CKA_KEY_TYPE = 0x100;
     static final long CKA_ENCRYPT = 0x104;
     static final long CKA_DECRYPT = 0x105;
@@ -80,8 +81,10 @@ final class Ck {
 
     static final long CKR_ATTRIBUTE_VALUE_INVALID = 0x13;
     static final long CKR_DATA_LEN_RANGE = 0x21;
+    static final long CKR_DEVICE_MEMORY = 0x31;
     static final long CKR_ENCRYPTED_DATA_INVALID = 0x40;
     static final long CKR_ENCRYPTED_DATA_LEN_RANGE = 0x41;
+    static final long CKR_KEY_HANDLE_INVALID = 0x60;
     static final long CKR_OBJECT_HANDLE_INVALID = 0x82;
     static final long CKR_PIN_INCORRECT = 0xa0;
     static final long CKR_PIN_LOCKED = 0xa4;
@@ -90,6 +93,13 @@ final class Ck {
     static final long CKR_USER_ALREADY_LOGGED_IN = 0x100;
     static final long CKR_USER_NOT_LOGGED_IN = 0x101;
     static final long CKR_USER_ANOTHER_ALREADY_LOGGED_IN = 0x104;
+    static final long CKR_WRAPPED_KEY_INVALID = 0x110;
+    static final long CKR_WRAPPING_KEY_HANDLE_INVALID = 0x113;
 
     private Ck() {}
+
+    static boolean isInvalidHandle(long status) {
+        return status == CKR_OBJECT_HANDLE_INVALID || status == CKR_KEY_HANDLE_INVALID
+                || status == CKR_WRAPPING_KEY_HANDLE_INVALID;
+    }
 }

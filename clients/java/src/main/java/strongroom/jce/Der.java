@@ -10,6 +10,7 @@ final class Der {
     static final int INTEGER = 0x02;
     static final int BIT_STRING = 0x03;
     static final int SEQUENCE = 0x30;
+    static final int SET = 0x31;
 
     private Der() {}
 

@@ -76,8 +76,11 @@ final class EcdhKeyAgreement extends KeyAgreementSpi {
         if (this.key == null) {
             throw new IllegalStateException("the KeyAgreement is not initialized: call init first");
         }
-        if (!last || !(key instanceof ECPublicKey given)) {
-            throw new InvalidKeyException("call doPhase once, with the peer's ECPublicKey and lastPhase true");
+        if (!last) {
+            throw new IllegalStateException("ECDH has two parties: call doPhase once, with lastPhase true");
+        }
+        if (!(key instanceof ECPublicKey given)) {
+            throw new InvalidKeyException("expected the peer's ECPublicKey");
         }
         // A point may lie on both curves.
         ECParameterSpec curve = Curves.of(this.key.facts().value(Ck.CKA_EC_PARAMS));

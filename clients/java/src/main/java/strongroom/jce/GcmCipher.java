@@ -2,11 +2,10 @@ package strongroom.jce;
 
 import java.nio.ByteBuffer;
 import java.security.AlgorithmParameters;
-import java.security.GeneralSecurityException;
 import java.security.InvalidAlgorithmParameterException;
-import java.security.ProviderException;
 import java.security.spec.AlgorithmParameterSpec;
 import java.util.Arrays;
+import javax.crypto.AEADBadTagException;
 import javax.crypto.spec.GCMParameterSpec;
 
 /**
@@ -16,9 +15,13 @@ import javax.crypto.spec.GCMParameterSpec;
 final class GcmCipher extends HsmCipher {
     private static final int IV_LENGTH = 12;
     private static final int TAG_BITS = 128;
+    private static final int TAG_BITS_MIN = 96;
 
     private int tagBits;
     private byte[] iv;
+    /** Whether the program gave an IV for encryption, which is ignored. */
+    private boolean wasGivenIv;
+    private UnreadIv unreadIv;
     private final Gathered aad = new Gathered();
 
     GcmCipher(Hsm hsm) {
@@ -39,16 +42,30 @@ final class GcmCipher extends HsmCipher {
     void begin(AlgorithmParameterSpec params) throws InvalidAlgorithmParameterException {
         tagBits = TAG_BITS;
         iv = null;
+        wasGivenIv = false;
+        unreadIv = null;
         restart();
         if (params instanceof GCMParameterSpec gcm) {
             tagBits = gcm.getTLen();
             iv = encrypts() ? null : gcm.getIV();
+            wasGivenIv = encrypts() && gcm.getIV().length > 0;
         }
         boolean known = params == null || params instanceof GCMParameterSpec;
         if (!known || !encrypts() && (iv == null || iv.length == 0)) {
             throw new InvalidAlgorithmParameterException(
                     "expected a GCMParameterSpec with the IV that getIV returned after the encryption");
+        } else if (tagBits < TAG_BITS_MIN || tagBits > TAG_BITS || tagBits % 8 != 0) {
+            throw new InvalidAlgorithmParameterException(
+                    "unsupported tag length " + tagBits + ": expected 96, 104, 112, 120 or 128 bits");
+        } else if (wasGivenIv && Settings.REFUSE_GIVEN_IV.isOn()) {
+            throw new InvalidAlgorithmParameterException(
+                    "the HSM chooses the IV of AES-GCM: pass none, or an empty one. " + UnreadIv.CURE);
         }
+    }
+
+    @Override
+    int inputLimit() {
+        return Gathered.REQUEST_BYTES_MAX + (encrypts() ? 0 : tagBits / 8);
     }
 
     @Override
@@ -56,7 +73,7 @@ final class GcmCipher extends HsmCipher {
         if (gathered() > 0) {
             throw new IllegalStateException("call updateAAD before you pass the data");
         }
-        aad.write(bytes, from, length);
+        aad.add(bytes, from, length, Gathered.REQUEST_BYTES_MAX, "authenticate a digest of it");
     }
 
     @Override
@@ -68,16 +85,20 @@ final class GcmCipher extends HsmCipher {
 
     @Override
     void restart() {
-        aad.cut(0);
+        aad.reset();
     }
 
     @Override
-    byte[] whole(byte[] data) {
+    byte[] whole(byte[] data) throws AEADBadTagException {
+        if (!encrypts() && data.length < tagBits / 8) {
+            throw new AEADBadTagException("the ciphertext is shorter than its tag");
+        }
         return encrypts() ? wrapped(hsm.encrypt(key, wrapping(), data)) : hsm.decrypt(key, wrapping(), data);
     }
 
     @Override
     Mechanism wrapping() {
+        aad.requireComplete();
         return encrypts()
                 ? Mechanism.gcm(Ck.CKM_CLOUDHSM_AES_GCM, tagBits, new byte[0], aad.toByteArray())
                 : Mechanism.gcm(Ck.CKM_AES_GCM, tagBits, iv, aad.toByteArray());
@@ -87,6 +108,7 @@ final class GcmCipher extends HsmCipher {
     @Override
     byte[] wrapped(byte[] answer) {
         iv = Arrays.copyOf(answer, IV_LENGTH);
+        unreadIv = wasGivenIv ? UnreadIv.track() : null;
         return Arrays.copyOfRange(answer, IV_LENGTH, answer.length);
     }
 
@@ -103,20 +125,14 @@ final class GcmCipher extends HsmCipher {
 
     @Override
     protected byte[] engineGetIV() {
+        if (unreadIv != null) {
+            unreadIv.markRead();
+        }
         return iv == null ? null : iv.clone();
     }
 
     @Override
     AlgorithmParameters parameters() {
-        if (iv == null) {
-            return null;
-        }
-        try {
-            AlgorithmParameters parameters = AlgorithmParameters.getInstance("GCM");
-            parameters.init(new GCMParameterSpec(tagBits, iv));
-            return parameters;
-        } catch (GeneralSecurityException e) {
-            throw new ProviderException(e);
-        }
+        return iv == null ? null : LocalParameters.of("GCM", new GCMParameterSpec(tagBits, engineGetIV()));
     }
 }

@@ -9,8 +9,7 @@ import com.amazonaws.cloudhsm.jce.provider.CloudHsmProviderConfig;
 import java.lang.ref.Reference;
 import java.nio.charset.StandardCharsets;
 import java.security.MessageDigest;
-import java.util.concurrent.locks.ReadWriteLock;
-import java.util.concurrent.locks.ReentrantReadWriteLock;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.LongFunction;
 import java.util.function.Supplier;
 import javax.security.auth.login.LoginException;
@@ -23,8 +22,10 @@ public final class Hsm {
     private final boolean waitsForApprovals;
     private final boolean hasWorkloadCredential;
     final SessionKeys sessionKeys = new SessionKeys(this);
-    /** A search could find a key twice, or miss it, while it becomes a token key. */
-    private final ReadWriteLock searchLock = new ReentrantReadWriteLock();
+    final PublicKeyCache publicKeys = new PublicKeyCache(this);
+    /** A search may find a key twice, or miss it, while it becomes a token key. These tell if that can have been. */
+    private final AtomicLong savesStarted = new AtomicLong();
+    private final AtomicLong savesEnded = new AtomicLong();
 
     /** Rises with each login. */
     private volatile int login;
@@ -200,17 +201,17 @@ public final class Hsm {
     }
 
     private <T> T search(Supplier<T> request) {
-        searchLock.readLock().lock();
-        try {
-            return ask(() -> {
-                int seen = login;
-                T found = request.get();
-                requireLogin(seen);
-                return found;
-            });
-        } finally {
-            searchLock.readLock().unlock();
-        }
+        return ask(() -> {
+            int seen = login;
+            T found = request.get();
+            requireLogin(seen);
+            return found;
+        });
+    }
+
+    /** Sends a request that creates keys. */
+    private <T> T make(Supplier<T> request) {
+        return sessionKeys.create(() -> ask(request));
     }
 
     private void tell(Runnable request) {
@@ -221,16 +222,16 @@ public final class Hsm {
     }
 
     long generateKey(long kind, Template template) {
-        return ask(() -> Native.generateKey(number, kind, template.kinds(), template.bytes()));
+        return make(() -> Native.generateKey(number, kind, template.kinds(), template.bytes()));
     }
 
     long[] generateKeyPair(long kind, Template publicKey, Template privateKey) {
-        return ask(() -> Native.generateKeyPair(number, kind, publicKey.kinds(), publicKey.bytes(),
+        return make(() -> Native.generateKeyPair(number, kind, publicKey.kinds(), publicKey.bytes(),
                 privateKey.kinds(), privateKey.bytes()));
     }
 
     long create(Template template) {
-        return ask(() -> Native.create(number, template.kinds(), template.bytes()));
+        return make(() -> Native.create(number, template.kinds(), template.bytes()));
     }
 
     void destroy(long handle) {
@@ -258,12 +259,22 @@ public final class Hsm {
     void makeTokenKey(long handle) {
         // First, because a request that fails may still have taken effect.
         sessionKeys.forget(handle);
-        searchLock.writeLock().lock();
+        savesStarted.incrementAndGet();
         try {
             change(handle, new Template().allow(Ck.CKA_TOKEN));
         } finally {
-            searchLock.writeLock().unlock();
+            savesEnded.incrementAndGet();
         }
+    }
+
+    /** For {@link #savedSince}, taken before a search. */
+    long saveMark() {
+        return savesEnded.get();
+    }
+
+    /** Whether a key was becoming a token key at any time since the mark. */
+    boolean savedSince(long mark) {
+        return savesStarted.get() != mark;
     }
 
     long[] find(Template template) {
@@ -280,14 +291,24 @@ public final class Hsm {
         try {
             long handle = key.handle();
             return ask(() -> request.apply(handle));
+        } catch (HsmException e) {
+            if (key.sharedHandle().isCached && Ck.isInvalidHandle(e.status())) {
+                return publicKeys.useOnce((HsmPublicKey) key, copy -> use(copy, request));
+            }
+            throw e;
         } finally {
             Reference.reachabilityFence(key);
         }
     }
 
+    /** Uses a key to create others. */
+    private <T> T make(HsmKey key, LongFunction<T> request) {
+        return sessionKeys.create(() -> use(key, request));
+    }
+
     /** A secret key's bytes, or a private key's PKCS#8. */
     byte[] takeOut(HsmKey key) {
-        return use(key, handle -> Native.takeOut(number, handle));
+        return make(key, handle -> Native.takeOut(number, handle));
     }
 
     byte[] sign(HsmKey key, Mechanism how, byte[] message, boolean prehashed) {
@@ -327,34 +348,34 @@ public final class Hsm {
     }
 
     long unwrap(HsmKey unwrappingKey, Mechanism how, byte[] wrapped, Template template) {
-        return use(unwrappingKey, handle -> Native.unwrap(number, handle, how.kind(), how.numbers(), how.parts(),
+        return make(unwrappingKey, handle -> Native.unwrap(number, handle, how.kind(), how.numbers(), how.parts(),
                 wrapped, template.kinds(), template.bytes()));
     }
 
     long derive(HsmKey baseKey, Mechanism how, Template template) {
-        return use(baseKey, handle -> Native.derive(
+        return make(baseKey, handle -> Native.derive(
                 number, handle, how.kind(), how.numbers(), how.parts(), template.kinds(), template.bytes()));
     }
 
     long[] deriveKeyPair(HsmKey baseKey, long kind, String path, Template publicKey, Template privateKey) {
-        return use(baseKey, handle -> Native.deriveKeyPair(number, handle, kind, path.getBytes(StandardCharsets.UTF_8),
+        return make(baseKey, handle -> Native.deriveKeyPair(number, handle, kind, path.getBytes(StandardCharsets.UTF_8),
                 publicKey.kinds(), publicKey.bytes(), privateKey.kinds(), privateKey.bytes()));
     }
 
     /** The new key's handle in wire form, then the ciphertext. */
     byte[][] encapsulate(HsmKey publicKey, long kind, Template template) {
-        return use(publicKey, handle -> Native.encapsulate(number, handle, kind, template.kinds(), template.bytes()));
+        return make(publicKey, handle -> Native.encapsulate(number, handle, kind, template.kinds(), template.bytes()));
     }
 
     long decapsulate(HsmKey privateKey, long kind, byte[] ciphertext, Template template) {
-        return use(privateKey, handle -> Native.decapsulate(
+        return make(privateKey, handle -> Native.decapsulate(
                 number, handle, kind, ciphertext, template.kinds(), template.bytes()));
     }
 
     /** Returns the value of an extractable key that was just derived, and destroys the key. */
     byte[] takeOutAndDestroy(long derived) {
         try {
-            return ask(() -> Native.takeOut(number, derived));
+            return make(() -> Native.takeOut(number, derived));
         } finally {
             destroy(derived);
         }

@@ -17,6 +17,7 @@ import javax.crypto.CipherSpi;
 import javax.crypto.IllegalBlockSizeException;
 import javax.crypto.NoSuchPaddingException;
 import javax.crypto.ShortBufferException;
+import javax.crypto.spec.SecretKeySpec;
 
 /**
  * The base of all ciphers. One that is not cut into parts gathers its data, and asks at the end.
@@ -28,6 +29,7 @@ abstract class HsmCipher extends CipherSpi {
     final Hsm hsm;
     HsmKey key;
     int mode;
+    private boolean readsUnwrappedKeys;
     private final Gathered gathered = new Gathered();
 
     HsmCipher(Hsm hsm) {
@@ -94,14 +96,25 @@ abstract class HsmCipher extends CipherSpi {
             case Cipher.WRAP_MODE -> Ck.CKA_WRAP;
             default -> Ck.CKA_UNWRAP;
         };
-        HsmKey ours = Keys.require(hsm, key, usage);
+        readsUnwrappedKeys = mode == Cipher.UNWRAP_MODE && readsUnwrappedKeys(key);
+        HsmKey ours = Keys.require(hsm, key, readsUnwrappedKeys ? Ck.CKA_DECRYPT : usage);
         if (!takes(ours.facts())) {
             throw new InvalidKeyException("wrong key type for this cipher: " + ours.getAlgorithm());
         }
         this.mode = mode;
         this.key = ours;
-        gathered.cut(0);
+        gathered.reset();
         begin(params);
+    }
+
+    /** Whether secret keys that this key unwraps are decrypted into the program's memory. */
+    boolean readsUnwrappedKeys(Key key) {
+        return false;
+    }
+
+    /** The most data that the operation takes. */
+    int inputLimit() {
+        return Integer.MAX_VALUE;
     }
 
     /** The output length of an update with this many bytes. */
@@ -111,7 +124,7 @@ abstract class HsmCipher extends CipherSpi {
 
     @Override
     protected byte[] engineUpdate(byte[] input, int from, int length) {
-        gathered.write(input, from, length);
+        gathered.add(input, from, length, inputLimit(), "encrypt it with a data key, and wrap that key");
         return new byte[0];
     }
 
@@ -165,9 +178,17 @@ abstract class HsmCipher extends CipherSpi {
         byte[] data = gathered.toByteArray();
         byte[] result = null;
         try {
+            gathered.requireComplete();
+            if (data.length > inputLimit()) {
+                throw new IllegalBlockSizeException("the data is longer than the limit of " + inputLimit() + " bytes");
+            }
             result = whole(data);
             return result;
         } catch (HsmException e) {
+            if (encrypts() && input == null) {
+                // CipherOutputStream.close calls this, and would swallow a checked exception.
+                throw e;
+            }
             throw refusal(e);
         } finally {
             Arrays.fill(data, (byte) 0);
@@ -178,7 +199,7 @@ abstract class HsmCipher extends CipherSpi {
     }
 
     private void end() {
-        gathered.cut(0);
+        gathered.reset();
         restart();
     }
 
@@ -207,13 +228,18 @@ abstract class HsmCipher extends CipherSpi {
     /** How keys are wrapped or unwrapped; null if the HSM does not support that. */
     abstract Mechanism wrapping();
 
-    private Mechanism mustWrap() throws InvalidKeyException {
-        Mechanism how = wrapping();
-        if (how == null) {
+    private void mustWrap() throws InvalidKeyException {
+        if (wrapping() == null) {
             throw new InvalidKeyException("the HSM does not " + KeyFacts.verb(encrypts() ? Ck.CKA_WRAP : Ck.CKA_UNWRAP)
                     + " keys with this cipher: use AESWrap/ECB/ZeroPadding or AES/GCM/NoPadding");
         }
-        return how;
+    }
+
+    /** For ciphers that process keys alone. */
+    final void requireKeyMode() {
+        if (mode != Cipher.WRAP_MODE && mode != Cipher.UNWRAP_MODE) {
+            throw new IllegalStateException("this cipher cannot process data: call init with WRAP_MODE or UNWRAP_MODE");
+        }
     }
 
     /** A wrapped key in the form that the program gets. */
@@ -226,8 +252,9 @@ abstract class HsmCipher extends CipherSpi {
         if (!(target instanceof HsmKey ours) || ours.hsm() != hsm) {
             throw new InvalidKeyException("cannot wrap a key that is not in this HSM: import it first");
         }
+        mustWrap();
         try {
-            return wrapped(hsm.wrap(key, mustWrap(), ours));
+            return wrapped(hsm.wrap(key, wrapping(), ours));
         } catch (HsmException e) {
             throw new InvalidKeyException(e.getMessage(), e);
         }
@@ -240,13 +267,31 @@ abstract class HsmCipher extends CipherSpi {
             case Cipher.PRIVATE_KEY -> ObjectClassType.PRIVATE_KEY;
             default -> throw new InvalidKeyException("cannot unwrap a public key: use SECRET_KEY or PRIVATE_KEY");
         };
+        mustWrap();
         long keyType = Import.type(algorithm, objectClass);
         Template template = new Template().add(Ck.CKA_CLASS, objectClass.number()).add(Ck.CKA_KEY_TYPE, keyType);
         Defaults.add(template, objectClass, keyType);
         try {
-            return Keys.created(hsm, hsm.unwrap(key, mustWrap(), wrapped, template));
-        } catch (HsmException e) {
+            return readsUnwrappedKeys && type == Cipher.SECRET_KEY
+                    ? decryptKey(wrapped, algorithm) : Keys.created(hsm, unwrap(wrapped, template));
+        } catch (HsmException | IllegalBlockSizeException | BadPaddingException | IllegalArgumentException e) {
             throw new InvalidKeyException(e.getMessage(), e);
+        }
+    }
+
+    long unwrap(byte[] wrapped, Template template) {
+        return hsm.unwrap(key, wrapping(), wrapped, template);
+    }
+
+    private Key decryptKey(byte[] wrapped, String algorithm) throws IllegalBlockSizeException, BadPaddingException {
+        if (wrapped.length > inputLimit()) {
+            throw new IllegalBlockSizeException("the wrapped key is longer than the modulus");
+        }
+        byte[] value = whole(wrapped);
+        try {
+            return new SecretKeySpec(value, algorithm);
+        } finally {
+            Arrays.fill(value, (byte) 0);
         }
     }
 

@@ -2,10 +2,13 @@ package strongroom.jce;
 
 import java.io.NotSerializableException;
 import java.io.ObjectOutputStream;
+import java.nio.charset.StandardCharsets;
 import java.security.InvalidKeyException;
 import java.security.Key;
 import java.security.PrivateKey;
 import java.security.PublicKey;
+import java.security.spec.AlgorithmParameterSpec;
+import java.security.spec.NamedParameterSpec;
 import java.util.Arrays;
 import javax.security.auth.Destroyable;
 
@@ -83,6 +86,23 @@ public abstract class HsmKey implements Key, Destroyable {
 
     private byte[] uniqueId() {
         return hsm.read(handle(), Ck.CKA_UNIQUE_ID)[0];
+    }
+
+    /** The label as it is now. */
+    final String label() {
+        byte[] label = hsm.read(handle(), Ck.CKA_LABEL)[0];
+        return label == null ? "" : new String(label, StandardCharsets.UTF_8);
+    }
+
+    /** Whether this object, or another one of the same session key, came from creating the key. */
+    final boolean wasMadeHere() {
+        return handle.wasMadeHere || handle.number < 0;
+    }
+
+    /** The parameter set of an ML-KEM or ML-DSA key. Java 22 and later ask every private and public key for it. */
+    final AlgorithmParameterSpec parameterSet() {
+        boolean hasOne = facts.type() == Ck.CKK_ML_DSA || facts.type() == Ck.CKK_ML_KEM;
+        return hasOne ? new NamedParameterSpec(ParameterSet.of(this).algorithm) : null;
     }
 
     /** A session key becomes one that outlives the program; its number stays as it is for this program. */

@@ -1,14 +1,11 @@
 package strongroom.jce;
 
-import com.amazonaws.cloudhsm.jce.provider.attributes.KeyAttribute;
 import com.amazonaws.cloudhsm.jce.provider.attributes.KeyAttributesMap;
 import com.amazonaws.cloudhsm.jce.provider.attributes.KeyReferenceSpec;
-import com.amazonaws.cloudhsm.jce.provider.attributes.KeyType;
 import com.amazonaws.cloudhsm.jce.provider.attributes.ObjectClassType;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
-import java.nio.charset.StandardCharsets;
 import java.security.InvalidKeyException;
 import java.security.Key;
 import java.security.KeyStore;
@@ -16,6 +13,7 @@ import java.security.KeyStoreException;
 import java.security.KeyStoreSpi;
 import java.security.NoSuchAlgorithmException;
 import java.security.PrivateKey;
+import java.security.UnrecoverableEntryException;
 import java.security.UnrecoverableKeyException;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateException;
@@ -25,12 +23,12 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Date;
 import java.util.Enumeration;
-import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.TreeMap;
 import java.util.TreeSet;
+import javax.crypto.SecretKey;
 
 /**
  * The key store of type {@code CloudHSM}: keys are those in the HSM, by their labels; certificates are in a PKCS#12
@@ -38,54 +36,33 @@ import java.util.TreeSet;
  */
 public final class HsmKeyStore extends KeyStoreSpi {
     private final Hsm hsm;
+    private final KeySearch search;
     private final CertificateFile certificates = new CertificateFile();
-    /** Set, and not saved yet. Guarded by {@code this}. */
-    private final Map<String, HsmKey> unsaved = new HashMap<>();
+    /** Set, and not saved yet, in the order of the calls. Changed under {@code this}, read without waiting for it. */
+    private final Map<String, UnsavedEntry> unsaved = Collections.synchronizedMap(new LinkedHashMap<>());
+
+    /** If {@code needsRename}, the key has the alias in this object alone. */
+    private record UnsavedEntry(HsmKey key, boolean needsRename) {}
 
     HsmKeyStore(Hsm hsm) {
         this.hsm = hsm;
+        this.search = new KeySearch(hsm);
     }
 
-    private static Template labelled(String label) {
-        return new Template().add(Ck.CKA_LABEL, label.getBytes(StandardCharsets.UTF_8));
-    }
-
-    /** Private and secret keys of a label, or with {@code publicToo} public ones if there are no others. */
-    private List<HsmKey> find(String label, boolean publicToo) {
-        List<HsmKey> found = find(label, ObjectClassType.PRIVATE_KEY, ObjectClassType.SECRET_KEY);
-        return found.isEmpty() && publicToo ? find(label, ObjectClassType.PUBLIC_KEY) : found;
-    }
-
-    private List<HsmKey> find(String label, ObjectClassType... types) {
-        List<HsmKey> found = new ArrayList<>();
-        for (ObjectClassType type : types) {
-            found.addAll(find(labelled(label).add(Ck.CKA_CLASS, type.number())));
-        }
-        return found;
-    }
-
-    /** Passes over certificates and data objects, which may have a key's label or id. */
-    private List<HsmKey> find(Template search) {
-        List<HsmKey> found = new ArrayList<>();
-        for (long handle : hsm.find(search.add(Ck.CKA_PRIVATE, new byte[] {1}))) {
-            HsmKey key = Keys.lookUp(hsm, handle);
-            if (key != null) {
-                found.add(key);
-            }
-        }
-        return found;
-    }
-
-    /** The private keys of a label, with the versions that a rotation has replaced. */
-    private List<HsmKey> privateVersions(String label) {
-        return find(labelled(label).add(Ck.CKA_CLASS, ObjectClassType.PRIVATE_KEY.number())
-                .add(Ck.CKA_STRONGROOM_VERSION, new byte[0]));
+    /** The private and secret keys of an alias. */
+    private List<HsmKey> find(String alias) {
+        UnsavedEntry entry = unsaved.get(alias);
+        return entry != null && entry.needsRename && !entry.key.isDestroyed()
+                ? List.of(entry.key) : search.entries(alias);
     }
 
     /** If the alias has a certificate, this is the version of the key that the certificate is for. */
     @Override
     public Key engineGetKey(String alias, char[] password) throws UnrecoverableKeyException {
-        List<HsmKey> found = find(alias, true);
+        List<HsmKey> found = find(alias);
+        if (found.isEmpty()) {
+            found = search.find(alias, ObjectClassType.PUBLIC_KEY);
+        }
         Certificate certificate = certificates.get(alias);
         if (found.size() == 1 && (certificate == null || found.get(0).isOf(certificate.getPublicKey()))) {
             return found.get(0);
@@ -96,7 +73,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
         List<HsmKey> matching = found.size() > 1 ? new ArrayList<>(found) : new ArrayList<>();
         matching.removeIf(key -> certificate == null || !key.isOf(certificate.getPublicKey()));
         if (matching.isEmpty() && certificate != null) {
-            matching = privateVersions(alias);
+            matching = search.privateVersions(alias);
             matching.removeIf(key -> !key.isOf(certificate.getPublicKey()));
         }
         if (matching.size() == 1) {
@@ -122,7 +99,11 @@ public final class HsmKeyStore extends KeyStoreSpi {
         } else if (!(spec instanceof KeyAttributesMap said)) {
             throw new InvalidKeySpecException("expected a KeyAttributesMap or a KeyReferenceSpec");
         } else {
-            List<Key> found = getKeys(said);
+            List<HsmKey> found = search.find(said);
+            if (found.stream().anyMatch(key -> key.facts().permits(Ck.CKA_PRIVATE))) {
+                // On a token, both halves of a pair often have one label.
+                found.removeIf(key -> !key.facts().permits(Ck.CKA_PRIVATE));
+            }
             if (found.size() > 1) {
                 throw new InvalidKeySpecException(found.size() + " keys match: narrow the search");
             }
@@ -132,14 +113,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
 
     /** All keys that match the attributes. */
     public List<Key> getKeys(KeyAttributesMap said) {
-        List<Key> found = new ArrayList<>(find(new Template(said)));
-        if (said.get(KeyAttribute.KEY_TYPE) == KeyType.EC) {
-            // Ed25519 has a type of its own in PKCS#11.
-            Template edwards = new Template(said);
-            edwards.remove(Ck.CKA_KEY_TYPE);
-            found.addAll(find(edwards.add(Ck.CKA_KEY_TYPE, Ck.CKK_EC_EDWARDS)));
-        }
-        return found;
+        return new ArrayList<>(search.find(said));
     }
 
     /**
@@ -152,16 +126,11 @@ public final class HsmKeyStore extends KeyStoreSpi {
     }
 
     private Set<String> aliases() {
-        Map<String, Integer> counts = new TreeMap<>();
-        for (ObjectClassType type : List.of(ObjectClassType.PRIVATE_KEY, ObjectClassType.SECRET_KEY)) {
-            for (byte[] label : hsm.values(new Template().add(Ck.CKA_CLASS, type.number()), Ck.CKA_LABEL)) {
-                counts.merge(new String(label, StandardCharsets.UTF_8), 1, Integer::sum);
-            }
-        }
         Set<String> aliases = new TreeSet<>(certificates.aliases());
-        counts.forEach((label, count) -> {
-            if (count == 1 && !label.isEmpty()) {
-                aliases.add(label);
+        aliases.addAll(search.uniqueLabels());
+        unsaved.forEach((alias, entry) -> {
+            if (entry.needsRename && !entry.key.isDestroyed()) {
+                aliases.add(alias);
             }
         });
         return aliases;
@@ -174,12 +143,13 @@ public final class HsmKeyStore extends KeyStoreSpi {
 
     @Override
     public boolean engineContainsAlias(String alias) {
-        return certificates.get(alias) != null || hsm.find(labelled(alias)).length > 0;
+        return certificates.get(alias) != null || hsm.find(KeySearch.labelled(alias)).length > 0
+                || engineIsKeyEntry(alias);
     }
 
     @Override
     public boolean engineIsKeyEntry(String alias) {
-        return !find(alias, false).isEmpty();
+        return !find(alias).isEmpty();
     }
 
     @Override
@@ -190,7 +160,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
     /** A private key counts with or without a certificate. */
     @Override
     public boolean engineEntryInstanceOf(String alias, Class<? extends KeyStore.Entry> type) {
-        List<HsmKey> keys = find(alias, false);
+        List<HsmKey> keys = find(alias);
         if (keys.isEmpty()) {
             return type == KeyStore.TrustedCertificateEntry.class && certificates.get(alias) != null;
         }
@@ -200,7 +170,32 @@ public final class HsmKeyStore extends KeyStoreSpi {
 
     @Override
     public Certificate engineGetCertificate(String alias) {
-        return certificates.get(alias);
+        Certificate certificate = certificates.get(alias);
+        if (certificate == null && PlaceholderCertificate.isWanted()) {
+            List<HsmKey> keys = find(alias);
+            if (keys.size() == 1 && keys.get(0) instanceof HsmPrivateKey key) {
+                return PlaceholderCertificate.of(alias, key);
+            }
+        }
+        return certificate;
+    }
+
+    /** The login protects the keys, so an entry needs no password. */
+    @Override
+    public KeyStore.Entry engineGetEntry(String alias, KeyStore.ProtectionParameter protection)
+            throws UnrecoverableEntryException {
+        Key key = engineIsKeyEntry(alias) ? engineGetKey(alias, null) : null;
+        Certificate[] chain = certificates.chain(alias);
+        if (key instanceof SecretKey secretKey) {
+            return new KeyStore.SecretKeyEntry(secretKey);
+        } else if (!(key instanceof PrivateKey privateKey)) {
+            return chain == null ? null : new KeyStore.TrustedCertificateEntry(chain[0]);
+        } else if (chain == null) {
+            throw new UnrecoverableEntryException("the key " + alias + " has no certificate, which a PrivateKeyEntry"
+                    + " needs: call getKey, or give it one with keytool -selfcert or -importcert");
+        } else {
+            return new KeyStore.PrivateKeyEntry(privateKey, chain);
+        }
     }
 
     @Override
@@ -216,12 +211,13 @@ public final class HsmKeyStore extends KeyStoreSpi {
     /** The certificate's date. A key's is unknown. */
     @Override
     public Date engineGetCreationDate(String alias) {
-        return certificates.date(alias);
+        return engineContainsAlias(alias) ? certificates.date(alias) : null;
     }
 
     /**
-     * A private key comes with its certificates. One from elsewhere is brought into the HSM; a key that is already
-     * there gets the alias for its label.
+     * A private key comes with its certificates. One from elsewhere is imported. One that is in the HSM gets the alias
+     * for its label; but a key that others may know by its label keeps that until {@link #engineStore}, because
+     * libraries put keys into scratch stores.
      */
     @Override
     public synchronized void engineSetKeyEntry(String alias, Key key, char[] password, Certificate[] chain)
@@ -229,27 +225,42 @@ public final class HsmKeyStore extends KeyStoreSpi {
         if (key instanceof PrivateKey && (chain == null || chain.length == 0)) {
             throw new KeyStoreException("cannot store a private key without its certificate chain");
         }
-        List<HsmKey> there = find(alias, false);
+        UnsavedEntry entry;
         try {
-            if (!there.isEmpty() && there.stream().noneMatch(found -> found.isSameKey(key))
-                    && privateVersions(alias).stream().noneMatch(found -> found.isSameKey(key))) {
-                throw new KeyStoreException("another key already has the label " + alias);
-            }
-            if (key instanceof HsmKey ours) {
-                if (there.isEmpty()) {
-                    // Another provider's handle would name an unrelated key here.
-                    ours.hsm().change(ours.handle(), labelled(alias));
-                }
-                unsaved.put(alias, ours);
+            boolean needsLabel = needsLabel(alias, key);
+            if (!(key instanceof HsmKey ours)) {
+                entry = new UnsavedEntry(Import.any(hsm, key, KeySearch.labelled(alias)), false);
+            } else if (needsLabel && (ours.wasMadeHere() || ours.label().isEmpty())) {
+                setLabel(ours, alias);
+                entry = new UnsavedEntry(ours, false);
             } else {
-                unsaved.put(alias, Import.any(hsm, key, labelled(alias)));
+                entry = new UnsavedEntry(ours, needsLabel);
             }
-        } catch (InvalidKeyException | HsmException e) {
+        } catch (InvalidKeyException | HsmException | IllegalArgumentException | IllegalStateException e) {
             throw new KeyStoreException(e.getMessage(), e);
         }
+        unsaved.remove(alias);
+        unsaved.put(alias, entry);
         if (chain != null) {
             certificates.set(alias, chain);
+        } else {
+            certificates.remove(alias);
         }
+    }
+
+    /** Whether no key has this label. Another key must not have it. */
+    private boolean needsLabel(String alias, Key key) throws KeyStoreException {
+        List<HsmKey> labelled = search.entries(alias);
+        if (!labelled.isEmpty() && labelled.stream().noneMatch(found -> found.isSameKey(key))
+                && search.privateVersions(alias).stream().noneMatch(found -> found.isSameKey(key))) {
+            throw new KeyStoreException("another key already has the label " + alias);
+        }
+        return labelled.isEmpty();
+    }
+
+    private static void setLabel(HsmKey key, String label) {
+        // Another provider's handle would name an unrelated key here.
+        key.hsm().change(key.handle(), KeySearch.labelled(label));
     }
 
     @Override
@@ -257,26 +268,65 @@ public final class HsmKeyStore extends KeyStoreSpi {
         throw new KeyStoreException("cannot store an encoded key: pass a Key object");
     }
 
+    /** A key's alias takes only the key's first certificate this way. */
     @Override
     public synchronized void engineSetCertificateEntry(String alias, Certificate certificate) throws KeyStoreException {
+        List<HsmKey> keys = find(alias);
+        if (!keys.isEmpty() && certificate.equals(certificates.get(alias))) {
+            return;
+        } else if (!keys.isEmpty() && (certificates.get(alias) != null
+                || keys.stream().noneMatch(key -> key.isOf(certificate.getPublicKey())))) {
+            throw new KeyStoreException("the alias " + alias + " is a key's: call setKeyEntry to replace its chain");
+        }
         certificates.set(alias, new Certificate[] {certificate});
     }
 
     /** Takes the certificates away. The key stays: {@code Destroyable.destroy} deletes it. */
     @Override
     public synchronized void engineDeleteEntry(String alias) throws KeyStoreException {
-        certificates.remove(alias);
+        certificates.delete(alias);
         unsaved.remove(alias);
     }
 
     @Override
     public synchronized void engineStore(OutputStream out, char[] password)
             throws IOException, NoSuchAlgorithmException, CertificateException {
-        for (HsmKey key : unsaved.values()) {
-            key.persist();
+        // A key has one label, so its last alias counts.
+        List<String> aliases = new ArrayList<>(unsaved.keySet());
+        Collections.reverse(aliases);
+        for (String alias : aliases) {
+            UnsavedEntry entry = unsaved.get(alias);
+            if (entry != null) {
+                save(alias, entry);
+                unsaved.values().removeIf(other -> other.key.equals(entry.key));
+            }
         }
-        unsaved.clear();
         certificates.store(out, password);
+    }
+
+    private void save(String alias, UnsavedEntry entry) throws IOException {
+        try {
+            if (entry.key.isDestroyed()) {
+                certificates.remove(alias);
+                return;
+            }
+            if (entry.needsRename && needsLabel(alias, entry.key)) {
+                String old = entry.key.label();
+                setLabel(entry.key, alias);
+                Warnings.log("the key " + Warnings.quote(old) + " in the HSM was renamed to " + Warnings.quote(alias)
+                        + ", because a key has one alias. Programs that use the old label no longer find it.");
+            }
+            entry.key.persist();
+        } catch (KeyStoreException e) {
+            throw new IOException(e.getMessage() + ": call deleteEntry, and choose another alias", e);
+        } catch (HsmException e) {
+            if (!Ck.isInvalidHandle(e.status())) {
+                throw e;
+            }
+            unsaved.remove(alias);
+            throw new IOException("the key " + alias + " was deleted, or went with a logout, before it was saved:"
+                    + " set it again, or call store again to save the rest", e);
+        }
     }
 
     @Override

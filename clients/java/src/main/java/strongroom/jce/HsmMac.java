@@ -1,6 +1,5 @@
 package strongroom.jce;
 
-import java.io.ByteArrayOutputStream;
 import java.security.InvalidAlgorithmParameterException;
 import java.security.InvalidKeyException;
 import java.security.Key;
@@ -13,7 +12,7 @@ final class HsmMac extends MacSpi {
     private final Mechanism how;
     private final int length;
     private HsmKey key;
-    private final ByteArrayOutputStream message = new ByteArrayOutputStream();
+    private final Gathered message = new Gathered();
 
     /** HMAC with a hash, or CMAC if that is null. */
     HsmMac(Hsm hsm, Hash hash) {
@@ -43,19 +42,22 @@ final class HsmMac extends MacSpi {
 
     @Override
     protected void engineUpdate(byte b) {
-        message.write(b);
+        engineUpdate(new byte[] {b}, 0, 1);
     }
 
     @Override
     protected void engineUpdate(byte[] bytes, int from, int length) {
-        message.write(bytes, from, length);
+        message.add(bytes, from, length, Gathered.REQUEST_BYTES_MAX, "authenticate a digest of it");
     }
 
     @Override
     protected byte[] engineDoFinal() {
-        byte[] data = message.toByteArray();
-        engineReset();
-        return hsm.sign(key, how, data, false);
+        try {
+            message.requireComplete();
+            return hsm.sign(key, how, message.toByteArray(), false);
+        } finally {
+            engineReset();
+        }
     }
 
     @Override

@@ -5,6 +5,7 @@ import java.security.PrivateKey;
 import java.security.interfaces.ECKey;
 import java.security.interfaces.ECPrivateKey;
 import java.security.interfaces.EdECKey;
+import java.security.interfaces.RSAKey;
 import java.security.interfaces.RSAPrivateKey;
 import java.security.spec.AlgorithmParameterSpec;
 import java.security.spec.ECParameterSpec;
@@ -20,6 +21,7 @@ import java.security.spec.NamedParameterSpec;
  */
 public class HsmPrivateKey extends HsmKey implements PrivateKey {
     private static final long serialVersionUID = 1L;
+    private static final String STAYS_IN_HSM = "the private key cannot leave the HSM: use the CloudHSM provider";
 
     HsmPrivateKey(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
         super(hsm, handle, facts);
@@ -30,22 +32,23 @@ public class HsmPrivateKey extends HsmKey implements PrivateKey {
         if (facts.isEdwards()) {
             return new Edwards(hsm, handle, facts);
         } else if (facts.type() == Ck.CKK_RSA) {
-            return new Rsa(hsm, handle, facts);
+            return Settings.OPAQUE_RSA_KEYS.isOn() ? new OpaqueRsa(hsm, handle, facts) : new Rsa(hsm, handle, facts);
         } else if (facts.type() == Ck.CKK_EC) {
-            return new Ec(hsm, handle, facts);
+            return Settings.TYPED_EC_KEYS.isOn() ? new TypedEc(hsm, handle, facts) : new Ec(hsm, handle, facts);
         }
         return new HsmPrivateKey(hsm, handle, facts);
     }
 
-    private static UnsupportedOperationException stays() {
-        return new UnsupportedOperationException("the private key cannot leave the HSM: use the CloudHSM provider");
+    /** The curve or the parameter set; null if the algorithm has none. */
+    public AlgorithmParameterSpec getParams() {
+        return parameterSet();
     }
 
-    /** An RSA key. */
-    static final class Rsa extends HsmPrivateKey implements RSAPrivateKey {
+    /** An RSA key for libraries that read the private exponent of any {@link RSAPrivateKey}. */
+    static class OpaqueRsa extends HsmPrivateKey implements RSAKey {
         private static final long serialVersionUID = 1L;
 
-        Rsa(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
+        OpaqueRsa(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
             super(hsm, handle, facts);
         }
 
@@ -53,11 +56,21 @@ public class HsmPrivateKey extends HsmKey implements PrivateKey {
         public BigInteger getModulus() {
             return facts().modulus();
         }
+    }
+
+    /** An RSA key. */
+    static final class Rsa extends OpaqueRsa implements RSAPrivateKey {
+        private static final long serialVersionUID = 1L;
+
+        Rsa(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
+            super(hsm, handle, facts);
+        }
 
         /** Throws, which is how the JDK's providers learn in time that the key is not for them. */
         @Override
         public BigInteger getPrivateExponent() {
-            throw stays();
+            throw new UnsupportedOperationException(STAYS_IN_HSM + ". If a library asks for it, run Java with "
+                    + Settings.OPAQUE_RSA_KEYS.option());
         }
 
         /** Returns parameters that no RSASSA-PSS key has: the JDK's PSS provider checks nothing else. */
@@ -86,20 +99,19 @@ public class HsmPrivateKey extends HsmKey implements PrivateKey {
     }
 
     /**
-     * A key of an elliptic curve that the program brought into the HSM. Programs written for CloudHSM cast a key
-     * factory's result to an {@link ECPrivateKey}. JDK 17 can't be told that its own provider is wrong for it, so for
-     * such a key a program names the provider, or gets it from the key store.
+     * A key of an elliptic curve for programs that cast it: those written for CloudHSM cast a key factory's result.
+     * JDK 17 can't be told that its own provider is wrong for it, so for such a key a program names the provider.
      */
-    static final class ImportedEc extends Ec implements ECPrivateKey {
+    static final class TypedEc extends Ec implements ECPrivateKey {
         private static final long serialVersionUID = 1L;
 
-        ImportedEc(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
+        TypedEc(Hsm hsm, SessionKeys.Handle handle, KeyFacts facts) {
             super(hsm, handle, facts);
         }
 
         @Override
         public BigInteger getS() {
-            throw stays();
+            throw new UnsupportedOperationException(STAYS_IN_HSM);
         }
     }
 

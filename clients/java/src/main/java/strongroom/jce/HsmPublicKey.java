@@ -10,6 +10,7 @@ import java.security.PublicKey;
 import java.security.interfaces.ECPublicKey;
 import java.security.interfaces.EdECPublicKey;
 import java.security.interfaces.RSAPublicKey;
+import java.security.spec.AlgorithmParameterSpec;
 import java.security.spec.ECParameterSpec;
 import java.security.spec.ECPoint;
 import java.security.spec.EdECPoint;
@@ -35,6 +36,11 @@ public class HsmPublicKey extends HsmKey implements PublicKey {
             return new Ec(hsm, handle, facts);
         }
         return new HsmPublicKey(hsm, handle, facts);
+    }
+
+    /** The curve or the parameter set; null if the algorithm has none. */
+    public AlgorithmParameterSpec getParams() {
+        return parameterSet();
     }
 
     @Override

@@ -1,13 +1,12 @@
 package strongroom.jce;
 
-import java.io.ByteArrayOutputStream;
 import java.security.AlgorithmParameters;
-import java.security.GeneralSecurityException;
 import java.security.InvalidAlgorithmParameterException;
 import java.security.InvalidKeyException;
 import java.security.InvalidParameterException;
 import java.security.MessageDigest;
 import java.security.PrivateKey;
+import java.security.ProviderException;
 import java.security.PublicKey;
 import java.security.SignatureException;
 import java.security.SignatureSpi;
@@ -34,10 +33,9 @@ final class HsmSignature extends SignatureSpi {
     /** The longest certificate, CRL or CSR that a quorum request carries. */
     private static final int SHOWN_BYTES_MAX = 64 * 1024;
 
-    private static final int DER_SEQUENCE = 0x30;
-    private static final int DER_SET = 0x31;
 
     private final Hsm hsm;
+    private final String algorithm;
     private final Family family;
     /** The hash that the algorithm's name fixes, or null. */
     private final Hash fixedHash;
@@ -45,16 +43,17 @@ final class HsmSignature extends SignatureSpi {
     private TaprootParameterSpec taproot;
 
     private HsmKey key;
-    private PublicKey foreignKey;
+    private boolean hasData;
     private MessageDigest digest;
 
     /** Whether {@link #message} has all that was hashed. The HSM then gets that, so that approvers can read it. */
     private boolean keepsMessage;
 
-    private final ByteArrayOutputStream message = new ByteArrayOutputStream();
+    private final Gathered message = new Gathered();
 
-    HsmSignature(Hsm hsm, Family family, Hash hash) {
+    HsmSignature(Hsm hsm, String algorithm, Family family, Hash hash) {
         this.hsm = hsm;
+        this.algorithm = algorithm;
         this.family = family;
         this.fixedHash = hash;
         if (family == Family.RSA_PSS && hash != null) {
@@ -66,22 +65,19 @@ final class HsmSignature extends SignatureSpi {
     @Override
     protected void engineInitSign(PrivateKey privateKey) throws InvalidKeyException {
         begin(Keys.require(hsm, privateKey, Ck.CKA_SIGN));
-        foreignKey = null;
     }
 
     @Override
     protected void engineInitVerify(PublicKey publicKey) throws InvalidKeyException {
-        // One key after the other is often the same: it is brought into the HSM once.
-        if (publicKey == null || publicKey != foreignKey) {
-            key = Keys.require(hsm, publicKey, Ck.CKA_VERIFY);
-            foreignKey = publicKey;
-        }
-        begin(key);
+        begin(Keys.require(hsm, publicKey, Ck.CKA_VERIFY));
     }
 
     private void begin(HsmKey key) throws InvalidKeyException {
         if (!family.takes(key.facts())) {
             throw new InvalidKeyException("wrong key type for this signature algorithm: " + key.getAlgorithm());
+        }
+        if (family == Family.ML_DSA) {
+            ParameterSet.of(key).require(algorithm);
         }
         this.key = key;
         reset();
@@ -91,7 +87,8 @@ final class HsmSignature extends SignatureSpi {
         Hash hash = hash();
         digest = hash == null ? null : hash.begin();
         message.reset();
-        keepsMessage = hsm.waitsForApprovals();
+        hasData = false;
+        keepsMessage = digest != null && hsm.waitsForApprovals();
     }
 
     /** The hash that is computed here, or null. */
@@ -100,31 +97,36 @@ final class HsmSignature extends SignatureSpi {
     }
 
     @Override
-    protected void engineUpdate(byte b) {
-        if (digest == null) {
-            message.write(b);
-        } else {
-            digest.update(b);
-            if (keepsMessage) {
-                keep(new byte[] {b}, 0, 1);
-            }
-        }
+    protected void engineUpdate(byte b) throws SignatureException {
+        engineUpdate(new byte[] {b}, 0, 1);
     }
 
     @Override
-    protected void engineUpdate(byte[] bytes, int from, int length) {
-        if (digest == null) {
-            message.write(bytes, from, length);
-        } else {
+    protected void engineUpdate(byte[] bytes, int from, int length) throws SignatureException {
+        requireParameters();
+        hasData = true;
+        if (digest != null) {
             digest.update(bytes, from, length);
             if (keepsMessage && length > 0) {
                 keep(bytes, from, length);
             }
+            return;
+        }
+        try {
+            message.add(bytes, from, length, Gathered.REQUEST_BYTES_MAX, "sign a digest of it");
+        } catch (ProviderException e) {
+            throw new SignatureException(e.getMessage(), e);
+        }
+    }
+
+    private void requireParameters() throws SignatureException {
+        if (family == Family.RSA_PSS && pss == null) {
+            throw new SignatureException("RSASSA-PSS needs a PSSParameterSpec: call setParameter");
         }
     }
 
     private void keep(byte[] bytes, int from, int length) {
-        boolean mayBeDer = message.size() > 0 || bytes[from] == DER_SEQUENCE || bytes[from] == DER_SET;
+        boolean mayBeDer = message.size() > 0 || bytes[from] == Der.SEQUENCE || bytes[from] == Der.SET;
         keepsMessage = mayBeDer && length <= SHOWN_BYTES_MAX - message.size();
         if (keepsMessage) {
             message.write(bytes, from, length);
@@ -173,7 +175,12 @@ final class HsmSignature extends SignatureSpi {
         }
     }
 
-    private byte[] payload() {
+    private byte[] payload() throws SignatureException {
+        try {
+            message.requireComplete();
+        } catch (ProviderException e) {
+            throw new SignatureException(e.getMessage(), e);
+        }
         return digest == null ? message.toByteArray() : digest.digest();
     }
 
@@ -181,9 +188,7 @@ final class HsmSignature extends SignatureSpi {
         return switch (family) {
             case RSA_PKCS -> Mechanism.plain(fixedHash == null ? Ck.CKM_RSA_PKCS : fixedHash.rsaPkcs);
             case RSA_PSS -> {
-                if (pss == null) {
-                    throw new SignatureException("RSASSA-PSS needs a PSSParameterSpec: call setParameter");
-                }
+                requireParameters();
                 Hash mask = Hash.of(((MGF1ParameterSpec) pss.getMGFParameters()).getDigestAlgorithm());
                 yield Mechanism.pss(hash().rsaPss, hash(), mask, pss.getSaltLength());
             }
@@ -220,6 +225,9 @@ final class HsmSignature extends SignatureSpi {
         if (!known || fixedHash != null && hash != fixedHash || given.getTrailerField() != 1) {
             throw new InvalidAlgorithmParameterException("unsupported PSS parameters: " + given);
         }
+        if (hasData) {
+            throw new ProviderException("cannot set the parameters of RSASSA-PSS after update: set them first");
+        }
         pss = given;
         if (key != null) {
             reset();
@@ -228,16 +236,7 @@ final class HsmSignature extends SignatureSpi {
 
     @Override
     protected AlgorithmParameters engineGetParameters() {
-        if (family != Family.RSA_PSS || pss == null) {
-            return null;
-        }
-        try {
-            AlgorithmParameters parameters = AlgorithmParameters.getInstance("RSASSA-PSS");
-            parameters.init(pss);
-            return parameters;
-        } catch (GeneralSecurityException e) {
-            throw new UnsupportedOperationException(e);
-        }
+        return pss == null ? null : LocalParameters.of("RSASSA-PSS", pss);
     }
 
     /** Old and without meaning here. */

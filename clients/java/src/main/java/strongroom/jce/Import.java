@@ -3,42 +3,34 @@ package strongroom.jce;
 import com.amazonaws.cloudhsm.jce.provider.attributes.KeyAttributesMap;
 import com.amazonaws.cloudhsm.jce.provider.attributes.ObjectClassType;
 import java.math.BigInteger;
-import java.security.GeneralSecurityException;
 import java.security.InvalidKeyException;
 import java.security.Key;
-import java.security.KeyFactory;
 import java.security.PrivateKey;
 import java.security.PublicKey;
 import java.security.interfaces.ECPrivateKey;
 import java.security.interfaces.ECPublicKey;
-import java.security.interfaces.EdECPrivateKey;
 import java.security.interfaces.RSAPrivateCrtKey;
 import java.security.interfaces.RSAPublicKey;
-import java.security.spec.PKCS8EncodedKeySpec;
-import java.util.Arrays;
+import java.util.Locale;
 import javax.crypto.SecretKey;
 
 /** Keys that were made elsewhere, brought into the HSM: as session keys, unless a template says otherwise. */
 final class Import {
     private static final long CKA_PUBLIC_EXPONENT = 0x122;
     private static final long CKA_PRIVATE_EXPONENT = 0x123;
-    /** The bytes of an Ed25519 key, public and private. */
-    private static final int ED25519_LENGTH = 32;
 
     private Import() {}
 
     /** Imports a key from attributes alone, including its value. */
-    static HsmKey said(Hsm hsm, ObjectClassType objectClass, long type, KeyAttributesMap said) {
+    static HsmKey said(Hsm hsm, ObjectClassType objectClass, long type, KeyAttributesMap said)
+            throws InvalidKeyException {
         Template template = new Template(said);
         if (type == Ck.CKK_EC_EDWARDS) {
-            // Other providers' encodings end with the bytes themselves.
-            long kind = objectClass == ObjectClassType.PUBLIC_KEY ? Ck.CKA_EC_POINT : Ck.CKA_VALUE;
-            byte[] value = template.remove(kind);
-            if (value != null && value.length >= ED25519_LENGTH) {
-                value = Arrays.copyOfRange(value, value.length - ED25519_LENGTH, value.length);
-                value = kind == Ck.CKA_VALUE ? value : Der.value(Der.OCTET_STRING, value);
+            if (objectClass == ObjectClassType.PUBLIC_KEY) {
+                template.add(Ck.CKA_EC_POINT, Ed25519Encoding.point(template.remove(Ck.CKA_EC_POINT)));
+            } else {
+                template.add(Ck.CKA_VALUE, Ed25519Encoding.seed(template.remove(Ck.CKA_VALUE)));
             }
-            template.add(kind, value == null ? new byte[0] : value);
             template.add(Ck.CKA_EC_PARAMS, KeyFacts.ED25519);
         }
         return create(hsm, objectClass, type, template);
@@ -57,14 +49,12 @@ final class Import {
             template.add(Ck.CKA_EC_POINT, Curves.encode(ec.getW(), ec.getParams()));
         } else if (isEdwards(key) && key.getEncoded() != null) {
             type = Ck.CKK_EC_EDWARDS;
-            byte[] encoded = key.getEncoded();
-            byte[] point = Arrays.copyOfRange(encoded, encoded.length - ED25519_LENGTH, encoded.length);
             template.add(Ck.CKA_EC_PARAMS, KeyFacts.ED25519);
-            template.add(Ck.CKA_EC_POINT, Der.value(Der.OCTET_STRING, point));
-        } else if (isMlKem(key)) {
-            return mlKemPublicKey(hsm, key.getAlgorithm(), key.getEncoded());
+            template.add(Ck.CKA_EC_POINT, Ed25519Encoding.point(key.getEncoded()));
+        } else if (ParameterSet.algorithmOf(key) != null) {
+            return encodedPublicKey(hsm, ParameterSet.algorithmOf(key), key.getEncoded());
         } else {
-            throw new InvalidKeyException("the HSM imports only RSA, EC, Ed25519 and ML-KEM public keys, not "
+            throw new InvalidKeyException("the HSM imports only RSA, EC, Ed25519, ML-DSA and ML-KEM public keys, not "
                     + key.getAlgorithm());
         }
         return (HsmPublicKey) create(hsm, ObjectClassType.PUBLIC_KEY, type, template);
@@ -91,20 +81,22 @@ final class Import {
         } else if (isEdwards(key) && key.getEncoded() != null) {
             type = Ck.CKK_EC_EDWARDS;
             template.add(Ck.CKA_EC_PARAMS, KeyFacts.ED25519);
-            template.add(Ck.CKA_VALUE, seed(key));
-        } else if (isMlKem(key)) {
-            return mlKemPrivateKey(hsm, key.getAlgorithm(), key.getEncoded(), template);
+            template.add(Ck.CKA_VALUE, Ed25519Encoding.seed(key.getEncoded()));
+        } else if (ParameterSet.algorithmOf(key) != null) {
+            return encodedPrivateKey(hsm, ParameterSet.algorithmOf(key), key.getEncoded(), template);
         } else {
-            throw new InvalidKeyException("the HSM imports only RSA, EC, Ed25519 and ML-KEM private keys that "
-                    + "expose their key material");
+            throw new InvalidKeyException("the HSM imports only RSA, EC, Ed25519, ML-DSA and ML-KEM private keys "
+                    + "that expose their key material");
         }
         return (HsmPrivateKey) create(hsm, ObjectClassType.PRIVATE_KEY, type, template);
     }
 
-    static HsmPublicKey mlKemPublicKey(Hsm hsm, String algorithm, byte[] encoded) throws InvalidKeyException {
-        Template template = MlKemSet.publicKey(algorithm, encoded);
+    /** An ML-KEM or ML-DSA key. */
+    static HsmPublicKey encodedPublicKey(Hsm hsm, String algorithm, byte[] encoded) throws InvalidKeyException {
+        Template template = ParameterSet.publicKey(algorithm, encoded);
         try {
-            return (HsmPublicKey) create(hsm, ObjectClassType.PUBLIC_KEY, Ck.CKK_ML_KEM, template);
+            long type = ParameterSet.allowedBy(algorithm).get(0).type;
+            return (HsmPublicKey) create(hsm, ObjectClassType.PUBLIC_KEY, type, template);
         } catch (HsmException e) {
             if (e.status() == Ck.CKR_ATTRIBUTE_VALUE_INVALID) {
                 throw new InvalidKeyException(e.getMessage(), e);
@@ -113,10 +105,11 @@ final class Import {
         }
     }
 
-    static HsmPrivateKey mlKemPrivateKey(Hsm hsm, String algorithm, byte[] encoded, Template template)
+    /** An ML-KEM or ML-DSA key. */
+    static HsmPrivateKey encodedPrivateKey(Hsm hsm, String algorithm, byte[] encoded, Template template)
             throws InvalidKeyException {
-        return (HsmPrivateKey) create(hsm, ObjectClassType.PRIVATE_KEY, Ck.CKK_ML_KEM,
-                MlKemSet.privateKey(algorithm, encoded, template));
+        return (HsmPrivateKey) create(hsm, ObjectClassType.PRIVATE_KEY, ParameterSet.allowedBy(algorithm).get(0).type,
+                ParameterSet.privateKey(algorithm, encoded, template));
     }
 
     /** A symmetric key. */
@@ -157,16 +150,12 @@ final class Import {
 
     /** CKK_… of Java's name for a secret key's algorithm. */
     static long secretType(String algorithm) {
-        return switch (algorithm) {
-            case "AES" -> Ck.CKK_AES;
-            case "DESede", "TripleDES" -> Ck.CKK_DES3;
-            default -> Ck.CKK_GENERIC_SECRET;
-        };
-    }
-
-    /** Some providers name a key after its parameter set. */
-    static boolean isMlKem(Key key) {
-        return key.getAlgorithm().startsWith("ML-KEM");
+        // Libraries also give a transformation, or the object identifier of an AES mode.
+        String name = algorithm.toUpperCase(Locale.ROOT).replaceFirst("/.*", "");
+        if (name.equals("AES") || name.startsWith("2.16.840.1.101.3.4.1.")) {
+            return Ck.CKK_AES;
+        }
+        return name.equals("DESEDE") || name.equals("TRIPLEDES") ? Ck.CKK_DES3 : Ck.CKK_GENERIC_SECRET;
     }
 
     private static HsmKey create(Hsm hsm, ObjectClassType objectClass, long type, Template template) {
@@ -181,16 +170,5 @@ final class Import {
             case "EdDSA", "Ed25519" -> true;
             default -> false;
         };
-    }
-
-    /** The 32 bytes of an Ed25519 private key, which the JDK reads out of any provider's encoding. */
-    private static byte[] seed(PrivateKey key) throws InvalidKeyException {
-        try {
-            KeyFactory factory = KeyFactory.getInstance("EdDSA", Jdk.provider("KeyFactory", "EdDSA"));
-            PrivateKey plain = factory.generatePrivate(new PKCS8EncodedKeySpec(key.getEncoded()));
-            return ((EdECPrivateKey) plain).getBytes().orElseThrow();
-        } catch (GeneralSecurityException | RuntimeException e) {
-            throw new InvalidKeyException("invalid PKCS#8 encoding of an Ed25519 key", e);
-        }
     }
 }

@@ -19,7 +19,8 @@ record KeyFacts(long objectClass, long type, byte[][] values) {
     private static final long[] KINDS = {
         Ck.CKA_CLASS, Ck.CKA_KEY_TYPE, Ck.CKA_ENCRYPT, Ck.CKA_DECRYPT, Ck.CKA_SIGN, Ck.CKA_VERIFY,
         Ck.CKA_WRAP, Ck.CKA_UNWRAP, Ck.CKA_DERIVE, Ck.CKA_MODULUS, Ck.CKA_EC_PARAMS, Ck.CKA_PUBLIC_KEY_INFO,
-        Ck.CKA_EXTRACTABLE, Ck.CKA_WRAP_WITH_TRUSTED, Ck.CKA_ENCAPSULATE, Ck.CKA_DECAPSULATE, Ck.CKA_PARAMETER_SET
+        Ck.CKA_EXTRACTABLE, Ck.CKA_WRAP_WITH_TRUSTED, Ck.CKA_ENCAPSULATE, Ck.CKA_DECAPSULATE, Ck.CKA_PARAMETER_SET,
+        Ck.CKA_PRIVATE
     };
     static final byte[] ED25519 = {0x06, 0x03, 0x2b, 0x65, 0x70};
 

@@ -24,6 +24,7 @@ final class KeyWrapCipher extends HsmCipher {
 
     @Override
     void begin(AlgorithmParameterSpec params) throws InvalidAlgorithmParameterException {
+        requireKeyMode();
         if (params != null) {
             throw new InvalidAlgorithmParameterException("AES key wrap takes no parameters");
         }
@@ -31,7 +32,7 @@ final class KeyWrapCipher extends HsmCipher {
 
     @Override
     byte[] whole(byte[] data) {
-        throw new IllegalStateException("AES key wrap cannot process data: call init with WRAP_MODE or UNWRAP_MODE");
+        throw new IllegalStateException("AES key wrap cannot process data");
     }
 
     @Override

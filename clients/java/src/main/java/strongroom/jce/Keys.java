@@ -42,8 +42,8 @@ final class Keys {
     }
 
     /**
-     * The key that an operation begins with. A public key from elsewhere is brought into the HSM for as long
-     * as its object lives; other keys a program brings in itself.
+     * The key that an operation begins with. A public key from elsewhere is copied into the HSM; other keys a
+     * program imports itself.
      *
      * @param usage CKA_SIGN, …
      * @throws InvalidKeyException if it is no key of this HSM, or not for this
@@ -53,7 +53,7 @@ final class Keys {
         if (key instanceof HsmKey given && given.hsm() == hsm) {
             ours = given;
         } else if (key instanceof PublicKey foreign && !(key instanceof HsmPrivateKey)) {
-            ours = Import.publicKey(hsm, foreign);
+            ours = copy(hsm, foreign);
         } else if (key instanceof HsmKey) {
             throw new InvalidKeyException("the key belongs to another cluster: use that cluster's provider");
         } else if (key == null) {
@@ -64,5 +64,13 @@ final class Keys {
         }
         ours.mustPermit(usage);
         return ours;
+    }
+
+    private static HsmKey copy(Hsm hsm, PublicKey foreign) throws InvalidKeyException {
+        try {
+            return hsm.publicKeys.get(foreign);
+        } catch (IllegalArgumentException e) {
+            throw new InvalidKeyException(e.getMessage(), e);
+        }
     }
 }

@@ -51,14 +51,11 @@ final class MlKem implements KEMSpi {
             throws InvalidAlgorithmParameterException, InvalidKeyException {
         if (params != null && !(params instanceof KeyAttributesMap)) {
             throw new InvalidAlgorithmParameterException("expected a KeyAttributesMap or no parameters");
-        } else if (key != null && !Import.isMlKem(key)) {
+        } else if (key != null && ParameterSet.algorithmOf(key) == null) {
             throw new InvalidKeyException("expected an " + name + " key, but got " + key.getAlgorithm());
         }
         HsmKey ours = Keys.require(hsm, key, usage);
-        MlKemSet set = MlKemSet.of(ours);
-        if (!Arrays.asList(MlKemSet.allowedBy(name)).contains(set)) {
-            throw new InvalidKeyException("expected an " + name + " key, but got " + set.algorithm);
-        }
+        ParameterSet.of(ours).require(name);
         return new Operation(hsm, ours, (KeyAttributesMap) params);
     }
 
@@ -72,7 +69,7 @@ final class MlKem implements KEMSpi {
 
         @Override
         public int engineEncapsulationSize() {
-            return MlKemSet.of(key).ciphertextLength;
+            return ParameterSet.of(key).ciphertextLength;
         }
 
         @Override

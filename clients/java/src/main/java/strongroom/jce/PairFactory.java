@@ -27,6 +27,20 @@ final class PairFactory extends KeyFactorySpi {
         this.algorithm = algorithm;
     }
 
+    private boolean hasParameterSets() {
+        return type == Ck.CKK_ML_KEM || type == Ck.CKK_ML_DSA;
+    }
+
+    /** Refuses a key of another algorithm. */
+    private <K extends HsmKey> K ofThisAlgorithm(K key) throws InvalidKeyException {
+        if ((key.facts().isEdwards() ? Ck.CKK_EC_EDWARDS : key.facts().type()) != type) {
+            throw new InvalidKeyException("expected an " + algorithm + " key, but got " + key.getAlgorithm());
+        } else if (hasParameterSets()) {
+            ParameterSet.of(key).require(algorithm);
+        }
+        return key;
+    }
+
     private KeyFactory plain() throws InvalidKeySpecException {
         try {
             return KeyFactory.getInstance(algorithm, Jdk.provider("KeyFactory", algorithm));
@@ -40,8 +54,8 @@ final class PairFactory extends KeyFactorySpi {
         try {
             if (spec instanceof KeyAttributesMap said) {
                 return (PublicKey) Import.said(hsm, ObjectClassType.PUBLIC_KEY, type, said);
-            } else if (type == Ck.CKK_ML_KEM && spec instanceof X509EncodedKeySpec encoded) {
-                return Import.mlKemPublicKey(hsm, algorithm, encoded.getEncoded());
+            } else if (hasParameterSets() && spec instanceof X509EncodedKeySpec encoded) {
+                return Import.encodedPublicKey(hsm, algorithm, encoded.getEncoded());
             }
             return Import.publicKey(hsm, plain().generatePublic(spec));
         } catch (InvalidKeyException | HsmException | IllegalArgumentException e) {
@@ -52,8 +66,8 @@ final class PairFactory extends KeyFactorySpi {
     @Override
     protected PrivateKey engineGeneratePrivate(KeySpec spec) throws InvalidKeySpecException {
         try {
-            if (type == Ck.CKK_ML_KEM && spec instanceof PKCS8EncodedKeySpec encoded) {
-                return Import.mlKemPrivateKey(hsm, algorithm, encoded.getEncoded(), new Template());
+            if (hasParameterSets() && spec instanceof PKCS8EncodedKeySpec encoded) {
+                return Import.encodedPrivateKey(hsm, algorithm, encoded.getEncoded(), new Template());
             }
             HsmKey key = spec instanceof KeyAttributesMap said
                     ? Import.said(hsm, ObjectClassType.PRIVATE_KEY, type, said)
@@ -66,7 +80,7 @@ final class PairFactory extends KeyFactorySpi {
 
     private HsmPrivateKey imported(HsmPrivateKey key) {
         return key instanceof HsmPrivateKey.Ec
-                ? new HsmPrivateKey.ImportedEc(hsm, key.sharedHandle(), key.facts()) : key;
+                ? new HsmPrivateKey.TypedEc(hsm, key.sharedHandle(), key.facts()) : key;
     }
 
     @Override
@@ -75,21 +89,32 @@ final class PairFactory extends KeyFactorySpi {
             throw new InvalidKeySpecException("cannot return a KeySpec: the key stays in the HSM");
         }
         X509EncodedKeySpec encoded = new X509EncodedKeySpec(key.getEncoded());
-        if (spec.isInstance(encoded)) {
-            return spec.cast(encoded);
+        if (!hasParameterSets()) {
+            KeyFactory plain = plain();
+            return plain.getKeySpec(plain.generatePublic(encoded), spec);
+        } else if (!spec.isInstance(encoded)) {
+            throw new InvalidKeySpecException("expected X509EncodedKeySpec.class");
         }
-        KeyFactory plain = plain();
-        return plain.getKeySpec(plain.generatePublic(encoded), spec);
+        try {
+            ParameterSet.publicKey(algorithm, key.getEncoded());
+            return spec.cast(encoded);
+        } catch (InvalidKeyException e) {
+            throw new InvalidKeySpecException(e.getMessage(), e);
+        }
     }
 
     @Override
     protected Key engineTranslateKey(Key key) throws InvalidKeyException {
-        if (key instanceof HsmKey ours && ours.hsm() == hsm) {
-            return ours;
-        } else if (key instanceof PublicKey publicKey) {
-            return Import.publicKey(hsm, publicKey);
-        } else if (key instanceof PrivateKey privateKey) {
-            return imported(Import.privateKey(hsm, privateKey, new Template()));
+        try {
+            if (key instanceof HsmKey ours && ours.hsm() == hsm) {
+                return ofThisAlgorithm(ours);
+            } else if (key instanceof PublicKey publicKey) {
+                return ofThisAlgorithm(Import.publicKey(hsm, publicKey));
+            } else if (key instanceof PrivateKey privateKey) {
+                return imported(ofThisAlgorithm(Import.privateKey(hsm, privateKey, new Template())));
+            }
+        } catch (HsmException | IllegalArgumentException e) {
+            throw new InvalidKeyException(e.getMessage(), e);
         }
         throw new InvalidKeyException("expected a PublicKey or a PrivateKey");
     }

@@ -1,6 +1,5 @@
 package strongroom.jce;
 
-import com.amazonaws.cloudhsm.jce.jni.MldsaAlgorithm;
 import com.amazonaws.cloudhsm.jce.provider.attributes.KeyPairAttributesMap;
 import com.amazonaws.cloudhsm.jce.provider.attributes.ObjectClassType;
 import java.math.BigInteger;
@@ -16,6 +15,7 @@ import java.security.spec.ECGenParameterSpec;
 import java.security.spec.ECParameterSpec;
 import java.security.spec.NamedParameterSpec;
 import java.security.spec.RSAKeyGenParameterSpec;
+import java.util.List;
 
 /** Makes key pairs in the HSM. */
 final class PairGenerator extends KeyPairGeneratorSpi {
@@ -68,10 +68,8 @@ final class PairGenerator extends KeyPairGeneratorSpi {
         } else if ((params instanceof ECGenParameterSpec || params instanceof ECParameterSpec)
                 && type == Ck.CKK_EC) {
             begin(Ck.CKA_EC_PARAMS, curve(params));
-        } else if (params instanceof NamedParameterSpec named && type == Ck.CKK_ML_DSA) {
+        } else if (params instanceof NamedParameterSpec named && (type == Ck.CKK_ML_DSA || type == Ck.CKK_ML_KEM)) {
             begin(Ck.CKA_PARAMETER_SET, parameterSet(named.getName()));
-        } else if (params instanceof NamedParameterSpec named && type == Ck.CKK_ML_KEM) {
-            begin(Ck.CKA_PARAMETER_SET, mlKemSet(named.getName()));
         } else if (!(params instanceof NamedParameterSpec named && type == Ck.CKK_EC_EDWARDS
                 && named.getName().equalsIgnoreCase("Ed25519"))) {
             throw new InvalidAlgorithmParameterException("expected a KeyPairAttributesMap, but got " + params);
@@ -86,18 +84,9 @@ final class PairGenerator extends KeyPairGeneratorSpi {
         }
     }
 
-    private static byte[] parameterSet(String name) throws InvalidAlgorithmParameterException {
-        for (MldsaAlgorithm set : MldsaAlgorithm.values()) {
-            if (name.replace("-", "").equalsIgnoreCase(set.name())) {
-                return Template.number(set.ordinal() + 1L);
-            }
-        }
-        throw new InvalidAlgorithmParameterException("unknown ML-DSA parameter set: " + name);
-    }
-
-    private byte[] mlKemSet(String name) throws InvalidAlgorithmParameterException {
-        for (MlKemSet set : MlKemSet.allowedBy(algorithm)) {
-            if (set.algorithm.equalsIgnoreCase(name)) {
+    private byte[] parameterSet(String name) throws InvalidAlgorithmParameterException {
+        for (ParameterSet set : ParameterSet.allowedBy(algorithm)) {
+            if (set.algorithm.replace("-", "").equalsIgnoreCase(name.replace("-", ""))) {
                 return Template.number(set.number);
             }
         }
@@ -111,16 +100,12 @@ final class PairGenerator extends KeyPairGeneratorSpi {
             mechanism = Ck.CKM_RSA_PKCS_KEY_PAIR_GEN;
             publicKey.add(CKA_MODULUS_BITS, 2048);
             publicKey.add(CKA_PUBLIC_EXPONENT, BigInteger.valueOf(65537).toByteArray());
-        } else if (type == Ck.CKK_ML_DSA) {
-            mechanism = Ck.CKM_ML_DSA_KEY_PAIR_GEN;
-            // It applies to the pair, whichever key it was set on.
-            byte[] set = privateKey.remove(Ck.CKA_PARAMETER_SET);
-            publicKey.add(Ck.CKA_PARAMETER_SET, set == null ? parameterSetDefault() : set);
-        } else if (type == Ck.CKK_ML_KEM) {
-            mechanism = Ck.CKM_ML_KEM_KEY_PAIR_GEN;
-            // The default is the JDK's.
-            MlKemSet[] sets = MlKemSet.allowedBy(algorithm);
-            publicKey.add(Ck.CKA_PARAMETER_SET, (sets.length == 1 ? sets[0] : MlKemSet.ML_KEM_768).number);
+        } else if (type == Ck.CKK_ML_DSA || type == Ck.CKK_ML_KEM) {
+            mechanism = type == Ck.CKK_ML_DSA ? Ck.CKM_ML_DSA_KEY_PAIR_GEN : Ck.CKM_ML_KEM_KEY_PAIR_GEN;
+            // It applies to the pair, whichever key it was set on. The default is the middle one, as in the JDK.
+            byte[] given = privateKey.remove(Ck.CKA_PARAMETER_SET);
+            List<ParameterSet> sets = ParameterSet.allowedBy(algorithm);
+            publicKey.add(Ck.CKA_PARAMETER_SET, given == null ? Template.number(sets.get(sets.size() / 2).number) : given);
         } else {
             mechanism = type == Ck.CKK_EC ? Ck.CKM_EC_KEY_PAIR_GEN : Ck.CKM_EC_EDWARDS_KEY_PAIR_GEN;
             publicKey.add(Ck.CKA_EC_PARAMS, type == Ck.CKK_EC ? Curves.named("secp256r1") : KeyFacts.ED25519);
@@ -129,10 +114,5 @@ final class PairGenerator extends KeyPairGeneratorSpi {
         Defaults.add(privateKey, ObjectClassType.PRIVATE_KEY, type);
         long[] handles = hsm.generateKeyPair(mechanism, publicKey, privateKey);
         return new KeyPair((PublicKey) Keys.created(hsm, handles[0]), (PrivateKey) Keys.created(hsm, handles[1]));
-    }
-
-    /** ML-DSA-65, as in other providers. */
-    private static byte[] parameterSetDefault() {
-        return Template.number(MldsaAlgorithm.MlDsa65.ordinal() + 1L);
     }
 }

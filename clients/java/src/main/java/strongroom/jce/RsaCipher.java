@@ -1,11 +1,11 @@
 package strongroom.jce;
 
 import java.security.AlgorithmParameters;
-import java.security.GeneralSecurityException;
 import java.security.InvalidAlgorithmParameterException;
-import java.security.ProviderException;
+import java.security.Key;
 import java.security.spec.AlgorithmParameterSpec;
 import java.security.spec.MGF1ParameterSpec;
+import java.util.function.Function;
 import javax.crypto.spec.OAEPParameterSpec;
 import javax.crypto.spec.PSource;
 
@@ -13,11 +13,14 @@ import javax.crypto.spec.PSource;
 final class RsaCipher extends HsmCipher {
     /** Bits of the AES key that RSAAESWrap makes for each key. */
     private static final int AES_BITS = 256;
+    private static final int PKCS1_PADDING_MIN = 11;
 
     private final long mechanism;
     /** OAEP's hash; null for other paddings. */
     private final Hash fixedHash;
     private OAEPParameterSpec oaep;
+    /** Whether the name alone gave the padding, which the JDK's provider reads with SHA-1 in the mask function. */
+    private boolean isMaskAmbiguous;
 
     RsaCipher(Hsm hsm, long mechanism, Hash hash) {
         super(hsm);
@@ -35,9 +38,14 @@ final class RsaCipher extends HsmCipher {
         return OAEPParameterSpec.class;
     }
 
-    /** The mask function has the padding's hash: CloudHSM's HSMs know no other way. */
+    /** Without parameters the mask function has the padding's hash, as in CloudHSM's provider. */
     @Override
     void begin(AlgorithmParameterSpec params) throws InvalidAlgorithmParameterException {
+        isMaskAmbiguous = params == null && fixedHash != null && fixedHash != Hash.SHA1;
+        if (mechanism == Ck.CKM_RSA_AES_KEY_WRAP) {
+            isMaskAmbiguous = false;
+            requireKeyMode();
+        }
         if (fixedHash == null) {
             if (params != null) {
                 throw new InvalidAlgorithmParameterException("this RSA padding takes no parameters");
@@ -54,26 +62,64 @@ final class RsaCipher extends HsmCipher {
         }
     }
 
-    private Mechanism mechanism() {
-        if (oaep == null) {
-            return Mechanism.plain(mechanism);
-        }
+    private Mechanism mechanism(Hash mask) {
         Hash hash = Hash.of(oaep.getDigestAlgorithm());
-        Hash mask = Hash.of(((MGF1ParameterSpec) oaep.getMGFParameters()).getDigestAlgorithm());
         byte[] label = ((PSource.PSpecified) oaep.getPSource()).getValue();
         return mechanism == Ck.CKM_RSA_AES_KEY_WRAP
                 ? new Mechanism(mechanism, new long[] {AES_BITS, hash.mechanism, mask.mgf}, new byte[][] {label})
                 : new Mechanism(mechanism, new long[] {hash.mechanism, mask.mgf}, new byte[][] {label});
     }
 
+    /** A program that names no provider encrypts with the JDK's, and decrypts here. */
+    private <T> T withEitherMask(Function<Mechanism, T> decryption) {
+        try {
+            return decryption.apply(wrapping());
+        } catch (HsmException e) {
+            boolean isInvalid = e.status() == Ck.CKR_ENCRYPTED_DATA_INVALID || e.status() == Ck.CKR_WRAPPED_KEY_INVALID;
+            if (!isMaskAmbiguous || !isInvalid) {
+                throw e;
+            }
+            return decryption.apply(mechanism(Hash.SHA1));
+        }
+    }
+
     @Override
     byte[] whole(byte[] data) {
-        return encrypts() ? hsm.encrypt(key, mechanism(), data) : hsm.decrypt(key, mechanism(), data);
+        if (encrypts()) {
+            return hsm.encrypt(key, wrapping(), data);
+        }
+        // The JDK takes a ciphertext without its leading zeros, as OpenPGP stores it.
+        byte[] number = new byte[inputLimit()];
+        System.arraycopy(data, 0, number, number.length - data.length, data.length);
+        return withEitherMask(how -> hsm.decrypt(key, how, number));
+    }
+
+    @Override
+    long unwrap(byte[] wrapped, Template template) {
+        return withEitherMask(how -> hsm.unwrap(key, how, wrapped, template));
+    }
+
+    /** This needs the permission to decrypt, with which the program could read the key anyway. */
+    @Override
+    boolean readsUnwrappedKeys(Key key) {
+        return Settings.READABLE_UNWRAPPED_KEYS.isOn() && mechanism != Ck.CKM_RSA_AES_KEY_WRAP
+                && key instanceof HsmKey ours && ours.facts().permits(Ck.CKA_DECRYPT);
     }
 
     @Override
     Mechanism wrapping() {
-        return mechanism();
+        return oaep == null
+                ? Mechanism.plain(mechanism)
+                : mechanism(Hash.of(((MGF1ParameterSpec) oaep.getMGFParameters()).getDigestAlgorithm()));
+    }
+
+    @Override
+    int inputLimit() {
+        int padding = 0;
+        if (encrypts() && mechanism != Ck.CKM_RSA_X_509) {
+            padding = oaep == null ? PKCS1_PADDING_MIN : 2 * Hash.of(oaep.getDigestAlgorithm()).length + 2;
+        }
+        return engineGetOutputSize(0) - padding;
     }
 
     /** RSA has none. */
@@ -100,15 +146,6 @@ final class RsaCipher extends HsmCipher {
 
     @Override
     AlgorithmParameters parameters() {
-        if (oaep == null) {
-            return null;
-        }
-        try {
-            AlgorithmParameters parameters = AlgorithmParameters.getInstance("OAEP");
-            parameters.init(oaep);
-            return parameters;
-        } catch (GeneralSecurityException e) {
-            throw new ProviderException(e);
-        }
+        return oaep == null ? null : LocalParameters.of("OAEP", oaep);
     }
 }

@@ -2,6 +2,7 @@ package strongroom.jce;
 
 import com.amazonaws.cloudhsm.jce.provider.CloudHsmProvider;
 import java.security.Key;
+import java.security.NoSuchAlgorithmException;
 import java.security.Provider;
 import java.util.ArrayList;
 import java.util.List;
@@ -13,6 +14,10 @@ import strongroom.jce.HsmSignature.Family;
  * because the JVM generates a class for each lambda at each start.
  */
 public final class Services {
+    private static final List<String> ML_DSA = List.of("ML-DSA", "ML-DSA-44", "ML-DSA-65", "ML-DSA-87");
+    /** The arc of AES's modes. */
+    private static final String AES = "2.16.840.1.101.3.4.1.";
+
     private final CloudHsmProvider provider;
     private final Hsm hsm;
     private final List<Provider.Service> services = new ArrayList<>();
@@ -29,6 +34,7 @@ public final class Services {
         all.signatures();
         all.ciphers();
         all.mlKem();
+        all.parameters();
         all.others();
         return all.services;
     }
@@ -57,12 +63,14 @@ public final class Services {
         keyPairs("RSA", Ck.CKK_RSA);
         keyPairs("EC", Ck.CKK_EC);
         keyPairs("EdDSA", Ck.CKK_EC_EDWARDS, "Ed25519");
-        keyPairs("ML-DSA", Ck.CKK_ML_DSA);
+        for (String algorithm : ML_DSA) {
+            keyPairs(algorithm, Ck.CKK_ML_DSA);
+        }
         add("KeyPairGenerator", "BIP32", Bip32Generator::new);
     }
 
     private void signature(String algorithm, Family family, Hash hash, String... aliases) {
-        add("Signature", algorithm, h -> new HsmSignature(h, family, hash), aliases);
+        add("Signature", algorithm, h -> new HsmSignature(h, algorithm, family, hash), aliases);
     }
 
     private void signatures() {
@@ -80,12 +88,14 @@ public final class Services {
         signature("EdDSA", Family.ED25519, null);
         signature("Ed25519", Family.ED25519, null);
         signature("Ed25519ph", Family.ED25519PH, Hash.SHA512);
-        signature("ML-DSA", Family.ML_DSA, null, "ML-DSA-44", "ML-DSA-65", "ML-DSA-87");
+        for (String algorithm : ML_DSA) {
+            signature(algorithm, Family.ML_DSA, null);
+        }
         signature("ML-DSA-EXTERNAL-MU", Family.ML_DSA_MU, null);
     }
 
-    private void cipher(String algorithm, Function<Hsm, Object> make) {
-        add("Cipher", algorithm, make);
+    private void cipher(String algorithm, Function<Hsm, Object> make, String... aliases) {
+        add("Cipher", algorithm, make, aliases);
     }
 
     private void block(String algorithm, BlockCipher.Kind kind) {
@@ -95,28 +105,28 @@ public final class Services {
         }
     }
 
-    private void rsa(String algorithm, long mechanism, Hash hash) {
-        cipher(algorithm, h -> new RsaCipher(h, mechanism, hash));
+    private void rsa(String algorithm, long mechanism, Hash hash, String... aliases) {
+        cipher(algorithm, h -> new RsaCipher(h, mechanism, hash), aliases);
     }
 
-    private void keyWrap(String algorithm, long mechanism) {
-        cipher(algorithm, h -> new KeyWrapCipher(h, mechanism));
+    private void keyWrap(String algorithm, long mechanism, String... aliases) {
+        cipher(algorithm, h -> new KeyWrapCipher(h, mechanism), aliases);
     }
 
     private void ciphers() {
-        cipher("AES/GCM/NoPadding", h -> new GcmCipher(h));
+        cipher("AES/GCM/NoPadding", h -> new GcmCipher(h), AES + 6, AES + 26, AES + 46);
         block("AES/ECB", BlockCipher.Kind.AES_ECB);
         block("AES/CBC", BlockCipher.Kind.AES_CBC);
         block("AES/CTR", BlockCipher.Kind.AES_CTR);
         block("DESede/ECB", BlockCipher.Kind.DES3_ECB);
         block("DESede/CBC", BlockCipher.Kind.DES3_CBC);
         rsa("RSA/ECB/NoPadding", Ck.CKM_RSA_X_509, null);
-        rsa("RSA/ECB/PKCS1Padding", Ck.CKM_RSA_PKCS, null);
+        rsa("RSA/ECB/PKCS1Padding", Ck.CKM_RSA_PKCS, null, "RSA");
         oaep("RSA/ECB", Ck.CKM_RSA_PKCS_OAEP);
         oaep("RSAAESWrap/ECB", Ck.CKM_RSA_AES_KEY_WRAP);
-        keyWrap("AESWrap/ECB/NoPadding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD);
+        keyWrap("AESWrap/ECB/NoPadding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD, "AESWrap", "AES/KW/NoPadding");
         keyWrap("AESWrap/ECB/PKCS5Padding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD);
-        keyWrap("AESWrap/ECB/ZeroPadding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD);
+        keyWrap("AESWrap/ECB/ZeroPadding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD, "AESWrapPad", "AES/KWP/NoPadding");
     }
 
     private void oaep(String algorithm, long mechanism) {
@@ -135,6 +145,19 @@ public final class Services {
                 add("KEM", algorithm, h -> new MlKem(h, algorithm));
             }
         }
+    }
+
+    private void parameters(String algorithm, String... aliases) {
+        add("AlgorithmParameters", algorithm, h -> new LocalParameters(algorithm), aliases);
+    }
+
+    /** CMS libraries ask by object identifier, and go on without parameters if there are none. */
+    private void parameters() {
+        parameters("OAEP", "1.2.840.113549.1.1.7");
+        parameters("RSASSA-PSS", "1.2.840.113549.1.1.10", "PSS");
+        parameters("AES", AES + 2, AES + 22, AES + 42);
+        parameters("GCM", AES + 6, AES + 26, AES + 46);
+        parameters("DESede", "1.2.840.113549.3.7");
     }
 
     private void others() {
@@ -162,7 +185,10 @@ public final class Services {
         }
 
         @Override
-        public Object newInstance(Object parameter) {
+        public Object newInstance(Object parameter) throws NoSuchAlgorithmException {
+            if (Callers.isForJdkKeys(getType())) {
+                throw new NoSuchAlgorithmException("the JDK's own keys stay with the JDK's providers");
+            }
             return make.apply(hsm);
         }
 

@@ -2,17 +2,26 @@ package strongroom.jce;
 
 import java.lang.ref.ReferenceQueue;
 import java.lang.ref.WeakReference;
+import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Supplier;
 
 /**
  * Destroys session keys whose Java objects are unreachable. The thread that makes the next key does this, since the
- * provider has no thread.
+ * provider has no thread. Key objects are small, so the HSM may be full before the collector has a reason to run.
  */
 final class SessionKeys {
+    private static final int BALLAST_BYTES = 64 * 1024;
+
     private final Hsm hsm;
     private final Map<Long, Entry> known = new HashMap<>();
     private final ReferenceQueue<Handle> dropped = new ReferenceQueue<>();
+    private final AtomicLong destroyedCount = new AtomicLong();
+    /** Keeps the compiler from removing the allocations that provoke a collection. */
+    private volatile byte[] ballast;
 
     SessionKeys(Hsm hsm) {
         this.hsm = hsm;
@@ -22,6 +31,9 @@ final class SessionKeys {
     static final class Handle {
         final long number;
         volatile boolean destroyed;
+        volatile boolean wasMadeHere;
+        /** Whether {@link PublicKeyCache} made it, and may destroy it at any time. */
+        volatile boolean isCached;
 
         Handle(long number) {
             this.number = number;
@@ -41,10 +53,8 @@ final class SessionKeys {
 
     /** The handle of a key that was just created. Only such a key is ever destroyed here. */
     Handle register(long number) {
-        if (!isSessionKey(number)) {
-            return new Handle(number);
-        }
-        Handle handle = track(number);
+        Handle handle = isSessionKey(number) ? track(number) : new Handle(number);
+        handle.wasMadeHere = true;
         destroyDropped();
         return handle;
     }
@@ -79,21 +89,81 @@ final class SessionKeys {
         return handle;
     }
 
+    /** Sends a request that creates a key. If the HSM is full, this frees dropped keys and sends it again. */
+    <T> T create(Supplier<T> request) {
+        while (true) {
+            long destroyedBefore = destroyedCount.get();
+            try {
+                return request.get();
+            } catch (HsmException e) {
+                if (e.status() != Ck.CKR_DEVICE_MEMORY || !makeRoom(destroyedBefore)) {
+                    throw e;
+                }
+            }
+        }
+    }
+
+    /** Whether any thread has freed a key since the count was {@code destroyedBefore}. */
+    private synchronized boolean makeRoom(long destroyedBefore) {
+        if (destroyedCount.get() == destroyedBefore && !entries().isEmpty()) {
+            collectGarbage();
+            // The collector fills the queue later, on a thread of its own.
+            for (Entry entry : entries()) {
+                if (entry.refersTo(null)) {
+                    destroy(entry);
+                }
+            }
+        }
+        return destroyedCount.get() != destroyedBefore;
+    }
+
+    private List<Entry> entries() {
+        synchronized (known) {
+            return new ArrayList<>(known.values());
+        }
+    }
+
+    private void collectGarbage() {
+        WeakReference<Object> marker = new WeakReference<>(new Object());
+        System.gc();
+        // -XX:+DisableExplicitGC ignores that call.
+        for (long left = Runtime.getRuntime().maxMemory(); left > 0 && !marker.refersTo(null); left -= BALLAST_BYTES) {
+            ballast = new byte[BALLAST_BYTES];
+        }
+        ballast = null;
+    }
+
+    /** Destroys a key whose objects may still be reachable, unless it has become a token key. */
+    void discard(long number) {
+        Entry entry;
+        synchronized (known) {
+            entry = known.get(number);
+        }
+        if (entry != null) {
+            destroy(entry);
+        }
+    }
+
     private void destroyDropped() {
         for (Entry entry; (entry = (Entry) dropped.poll()) != null; ) {
-            synchronized (known) {
-                if (known.get(entry.number) != entry) {
-                    continue;
-                }
-                entry.isBeingDestroyed = true;
-            }
-            try {
-                hsm.destroy(entry.number);
-            } catch (RuntimeException e) {
-                // It is gone already, as after a logout; or it goes when the provider is closed.
-            }
-            forget(entry.number);
+            destroy(entry);
         }
+    }
+
+    private void destroy(Entry entry) {
+        synchronized (known) {
+            if (known.get(entry.number) != entry || entry.isBeingDestroyed) {
+                return;
+            }
+            entry.isBeingDestroyed = true;
+        }
+        try {
+            hsm.destroy(entry.number);
+        } catch (RuntimeException e) {
+            // It is gone already, as after a logout; or it goes when the provider is closed.
+        }
+        forget(entry.number);
+        destroyedCount.incrementAndGet();
     }
 
     /** Handles of session objects have the highest bit. */

@@ -12,12 +12,14 @@ import com.amazonaws.cloudhsm.jce.provider.attributes.KeyAttribute;
 import com.amazonaws.cloudhsm.jce.provider.attributes.KeyAttributesMap;
 import com.amazonaws.cloudhsm.jce.provider.attributes.KeyAttributesMapBuilder;
 import com.amazonaws.cloudhsm.jce.provider.attributes.KeyPairAttributesMapBuilder;
+import com.amazonaws.cloudhsm.jce.provider.attributes.ObjectClassType;
 import com.amazonaws.cloudhsm.jce.provider.spec.EcdhWithX963KdfParamSpec;
 import java.security.InvalidKeyException;
 import java.security.Key;
 import java.security.KeyFactory;
 import java.security.KeyPair;
 import java.security.KeyPairGenerator;
+import java.security.KeyStore;
 import java.security.PrivateKey;
 import java.security.PublicKey;
 import java.security.Signature;
@@ -181,5 +183,36 @@ class FactoryTest implements WithCluster {
         assertThrows(InvalidKeySpecException.class, () -> factory.generatePrivate(wrong));
         SecretKeyFactory aes = SecretKeyFactory.getInstance("AES", "CloudHSM");
         assertThrows(InvalidKeySpecException.class, () -> aes.generateSecret(new SecretKeySpec(new byte[5], "AES")));
+    }
+
+    @Test
+    void objectThatIsNotPrivateIsFound() throws Exception {
+        HsmKey any = (HsmKey) Cluster.ec("secp256r1").getPublic();
+        Template template = KeySearch.labelled("factory:open").add(Ck.CKA_PRIVATE, new byte[] {0})
+                .add(Ck.CKA_CLASS, ObjectClassType.PUBLIC_KEY.number()).add(Ck.CKA_KEY_TYPE, Ck.CKK_EC);
+        for (long kind : new long[] {Ck.CKA_EC_PARAMS, Ck.CKA_EC_POINT}) {
+            template.add(kind, any.hsm().read(any.handle(), kind)[0]);
+        }
+        if (System.getenv("HSM_USER") == null) {
+            // A cluster's objects are all private.
+            template.remove(Ck.CKA_PRIVATE);
+        }
+        any.hsm().create(template);
+        KeyStore store = KeyStore.getInstance("CloudHSM");
+        store.load(null, null);
+        assertEquals(any, store.getKey("factory:open", null));
+    }
+
+    @Test
+    void mlDsaPublicKeyIsImportedByItsSetAlone() throws Exception {
+        KeyPair pair = Cluster.pair("ML-DSA-44");
+        X509EncodedKeySpec encoded = new X509EncodedKeySpec(pair.getPublic().getEncoded());
+        Signature signature = Signature.getInstance("ML-DSA-44", "CloudHSM");
+        signature.initSign(pair.getPrivate());
+        byte[] signed = signature.sign();
+        signature.initVerify(KeyFactory.getInstance("ML-DSA", "CloudHSM").generatePublic(encoded));
+        assertTrue(signature.verify(signed));
+        assertThrows(InvalidKeySpecException.class, () -> KeyFactory.getInstance("ML-DSA-65", "CloudHSM").generatePublic(encoded));
+        assertThrows(InvalidKeyException.class, () -> Signature.getInstance("ML-DSA-65", "CloudHSM").initSign(pair.getPrivate()));
     }
 }
