@@ -91,7 +91,9 @@ class Module:
     def handle(self, name, *arguments):
         """A call whose last argument receives a handle."""
         handle = c_ulong()
-        return self.call(name, *arguments, byref(handle)), handle.value
+        code = self.call(name, *arguments, byref(handle))
+        assert code != "OK" or float(handle.value) == handle.value < 2**53, "a binding may keep the handle in a double"
+        return code, handle.value
 
     def output(self, name, *arguments, room=OUTPUT_BYTES):
         """A call whose last arguments receive bytes."""

@@ -100,6 +100,7 @@ def test_the_other_errors_of_the_specification():
         assert call(other, "health") == "401 AuthenticationFailedException"
     assert call(None, "keys/known") == "404 InvalidUriPathException"
     assert [send(f"http://{ADDRESS}{path}", method="GET")[0] for path in ["/ours/kms/xks/v1/health", "/kms/xks/v1/health", "/ping"]] == [405, 404, 200]
+    assert [send(f"http://{ADDRESS}/ping", method=method)[0] for method in ["HEAD", "OPTIONS"]] == [200, 200]
     for members in [{"requestMetadata": None}, {"requestMetadata": {}}, {"plaintext": "?"}, {"encryptionAlgorithm": "AES_CBC"}]:
         assert call(key, "keys/known/encrypt", **{"plaintext": b"x", **members}) == "400 ValidationException"
     for length in [8193, 10_000_000]:

@@ -99,6 +99,20 @@ def dual_functions_without_operation_are_not_supported():
             assert output(f"C_{name}Update", session, bytes(16)) == p11.CKR_FUNCTION_NOT_SUPPORTED
 
 
+def agreed_aes_key_without_a_length_has_32_bytes():
+    init_token("test")
+    with library() as module:
+        session = log_in(module, "test")
+        p384, generation = bytes.fromhex("06052b81040022"), p11.Mechanism(p11.CKM_EC_KEY_PAIR_GEN)
+        public, private = session.generateKeyPair([(p11.CKA_EC_PARAMS, p384)], [(p11.CKA_DERIVE, True)], generation)
+        value = lambda key, kind: bytes(session.getAttributeValue(key, [kind], allAsBinary=True)[0])
+        ecdh = p11.ECDH1_DERIVE_Mechanism(value(public, p11.CKA_EC_POINT))
+        readable = [(p11.CKA_CLASS, p11.CKO_SECRET_KEY), (p11.CKA_SENSITIVE, False), (p11.CKA_EXTRACTABLE, True)]
+        secret, aes = (value(session.deriveKey(private, [*readable, (p11.CKA_KEY_TYPE, kind)], ecdh), p11.CKA_VALUE)
+                       for kind in (p11.CKK_GENERIC_SECRET, p11.CKK_AES))
+        assert (len(secret), aes) == (48, secret[-32:])
+
+
 def variable_selects_softhsms_names():
     info = lambda variable, module="$MODULE": shell(f"{variable} pkcs11-tool --module {module} --show-info | grep -E '^(Manu|Library)'")
     assert info("STRONGROOM_SOFTHSM2_NAMES=1") == info("", SOFTHSM2.module)
@@ -106,7 +120,8 @@ def variable_selects_softhsms_names():
     assert "must be 1 or 0" in shell("STRONGROOM_SOFTHSM2_NAMES=yes pkcs11-tool --module $MODULE --show-info", code=1)
 
 
-COMMON = [label_ends_at_nul, gcm_encrypts_each_part_at_once, placeholder_keys_are_stored, dual_functions_without_operation_are_not_supported]
+COMMON = [label_ends_at_nul, gcm_encrypts_each_part_at_once, placeholder_keys_are_stored, dual_functions_without_operation_are_not_supported,
+          agreed_aes_key_without_a_length_has_32_bytes]
 cases_on(SOFTHSM2, *COMMON)
 cases_on(OURS, *COMMON, gcm_gives_nothing_after_a_refusal, placeholder_key_makes_no_empty_signature, variable_selects_softhsms_names)
 finish("lax_calls")

@@ -1,5 +1,7 @@
 //! The provider on versions of OpenSSL with and without ML-DSA.
 
+use std::path::Path;
+
 use strongroom_tests::{
     Region, Token as _, conda, path_with, program, provider_configuration, release, scenario,
 };
@@ -43,6 +45,26 @@ fn every_key_type_works_on_openssl_4_0() {
 fn openssl_3_5_verifies_ml_dsa_files_of_the_everyday_commands() {
     let openssl = conda("openssl-3.5", &["openssl=3.5"]).join("bin/openssl");
     strongroom_tests::servers_scenario("everyday").env("NEW_OPENSSL", openssl).passes();
+}
+
+#[test]
+fn commands_take_keys_in_the_hsm_as_keys_in_files() {
+    check_every_command(Path::new("openssl"));
+}
+
+#[test]
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
+fn commands_of_openssl_3_6_take_keys_in_the_hsm() {
+    check_every_command(&conda("openssl-3.6", &["openssl=3.6"]).join("bin/openssl"));
+}
+
+fn check_every_command(openssl: &Path) {
+    let region = Region::up("ossl-every-command");
+    scenario(region.program("python3"), "openssl_commands")
+        .arg(openssl)
+        .env("PATH", path_with(&[release().join("strongroom")]))
+        .env("OPENSSL_CONF", provider_configuration(region.scratch.path()))
+        .passes();
 }
 
 fn check_every_key_type(version: &str) {

@@ -215,3 +215,11 @@ fn template(attributes: &[Attribute]) -> Option<Template> {
 fn plain(kind: u64) -> Mechanism {
     Mechanism { kind, parameter: None }
 }
+
+/// `None` if an object that a search has found was deleted before it could be read.
+pub(crate) fn unless_deleted<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(crate::Error::Cluster(error)) if error.ckr() == CKR_OBJECT_HANDLE_INVALID => Ok(None),
+        result => result.map(Some),
+    }
+}

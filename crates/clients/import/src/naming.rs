@@ -11,7 +11,7 @@ use strongroom_files::hex;
 use strongroom_vault::attributes::Attribute;
 
 use crate::Result;
-use crate::cluster::TargetCluster;
+use crate::cluster::{TargetCluster, unless_deleted};
 use crate::key_files::{certificate, default_id};
 use crate::object::Object;
 
@@ -34,8 +34,8 @@ pub(crate) fn separate_aliases(cluster: &TargetCluster<'_>, objects: &mut [Objec
     for (id, labels) in labels_by_id {
         let with_id =
             [Attribute::number(CKA_CLASS, CKO_PRIVATE_KEY), Attribute::new(CKA_ID, id.clone())];
-        let stored =
-            cluster.find(&with_id)?.into_iter().map(|key| cluster.attribute(key, CKA_LABEL));
+        let label = |key| unless_deleted(cluster.attribute(key, CKA_LABEL)).transpose();
+        let stored = cluster.find(&with_id)?.into_iter().filter_map(label);
         let mut keepers = stored.collect::<Result<BTreeSet<_>>>()?;
         if keepers.is_empty() {
             keepers.extend(labels.first().cloned());
@@ -109,11 +109,13 @@ fn name_after_cluster(cluster: &TargetCluster<'_>, object: &mut Object) -> Resul
     };
     let key =
         [Attribute::number(CKA_CLASS, CKO_PRIVATE_KEY), Attribute::new(CKA_PUBLIC_KEY_INFO, spki)];
-    let Some(&key) = cluster.find(&key)?.first() else {
+    let name = |key| Ok((key, cluster.attribute(key, CKA_ID)?, cluster.attribute(key, CKA_LABEL)?));
+    let found =
+        cluster.find(&key)?.into_iter().find_map(|key| unless_deleted(name(key)).transpose());
+    let Some((key, id_of_key, label)) = found.transpose()? else {
         object.set(CKA_ID, id);
         return Ok(());
     };
-    let id_of_key = cluster.attribute(key, CKA_ID)?;
     if id_of_key.is_empty() {
         object.refuse(format!(
             "its private key has no id, which programs need to pair the two: run `cloudhsm-cli key set-attribute --filter key-reference={key:#x} --name id --value 0x{}`",
@@ -121,6 +123,6 @@ fn name_after_cluster(cluster: &TargetCluster<'_>, object: &mut Object) -> Resul
         ));
     }
     object.set(CKA_ID, id_of_key);
-    object.set(CKA_LABEL, cluster.attribute(key, CKA_LABEL)?);
+    object.set(CKA_LABEL, label);
     Ok(())
 }

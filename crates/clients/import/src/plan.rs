@@ -14,7 +14,7 @@ use strongroom_files::hex;
 use strongroom_vault::attributes::Attribute;
 use strongroom_wire::message::Personality;
 
-use crate::cluster::{Comparison, TargetCluster, UnwrappingKey};
+use crate::cluster::{Comparison, TargetCluster, UnwrappingKey, unless_deleted};
 use crate::naming::{name_certificates, separate_aliases};
 use crate::object::Object;
 use crate::{Error, Inventory, Result, template};
@@ -231,15 +231,13 @@ fn look_up(cluster: &TargetCluster<'_>, namesakes: &mut [&mut ImportStep]) -> Re
         .find(&kinds.map(|kind| Attribute::new(kind, first.bytes(kind))).collect::<Vec<_>>())?;
     let is_mixed = namesakes.iter().any(|step| step.object.source != first.source);
     for step in namesakes.iter_mut() {
-        for at in 0..others.len() {
-            match cluster.compare(&step.object, others[at])? {
-                Comparison::Different => continue,
-                Comparison::Unknown => step.object.notes.push("the cluster's key has the same name and length; their values can't be compared".into()),
-                Comparison::Same => {}
+        let mut at = 0;
+        while at < others.len() && step.handle.is_none() {
+            match unless_deleted(is_present_as(cluster, &mut step.object, others[at]))? {
+                Some(false) => at += 1,
+                Some(true) => step.handle = Some(others.remove(at)),
+                None => _ = others.remove(at),
             }
-            note_other_extractability(cluster, &mut step.object, others[at])?;
-            step.handle = Some(others.remove(at));
-            break;
         }
     }
     for ImportStep { object, .. } in namesakes.iter_mut().filter(|step| step.handle.is_none()) {
@@ -262,6 +260,21 @@ fn look_up(cluster: &TargetCluster<'_>, namesakes: &mut [&mut ImportStep]) -> Re
         }
     }
     Ok(())
+}
+
+/// Whether an object of the cluster is this one. If so, it notes what differs.
+fn is_present_as(cluster: &TargetCluster<'_>, object: &mut Object, handle: u64) -> Result<bool> {
+    let comparison = cluster.compare(object, handle)?;
+    if matches!(comparison, Comparison::Different) {
+        return Ok(false);
+    }
+    note_other_extractability(cluster, object, handle)?;
+    if matches!(comparison, Comparison::Unknown) {
+        object.notes.push(
+            "the cluster's key has the same name and length; their values can't be compared".into(),
+        );
+    }
+    Ok(true)
 }
 
 /// An import never changes a key that is present, so `--extractable` or its absence has no effect on it.

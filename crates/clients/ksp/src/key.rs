@@ -293,10 +293,13 @@ fn make(hsm: &Hsm, draft: &KeySettings) -> Result<KeyPair> {
         }
     }
     for old in before {
-        let public = PublicKey::of(hsm, old)?.map(|(_, public)| public);
-        match public {
-            Some(public) => remove(hsm, old, &public)?,
-            None => hsm.destroy(old)?,
+        let removal = PublicKey::of(hsm, old).and_then(|found| match found {
+            Some((_, public)) => remove(hsm, old, &public),
+            None => hsm.destroy(old),
+        });
+        // Another program may have deleted it first.
+        if removal != Err(Status::BAD_KEYSET) {
+            removal?;
         }
     }
     Ok(KeyPair { algorithm, name: draft.name.clone(), public, private: Some(private) })

@@ -128,6 +128,14 @@ impl Key {
         Self::new(&self.spki, self.handle.filter(|_| private))
     }
 
+    /// Another public key on this key's curve. `None` for a private key, whose point can't change.
+    pub(crate) fn with_point(&self, point: &[u8]) -> Option<Self> {
+        let (KeyKind::EcPublic(curve), None) = (self.public.kind(), self.handle) else {
+            return None;
+        };
+        Self::of(PublicKey::from_ec_public(curve, point).ok()?, None)
+    }
+
     /// Its algorithm.
     pub(crate) fn family(&self) -> KeyFamily {
         self.family

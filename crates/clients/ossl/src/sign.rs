@@ -341,6 +341,21 @@ impl SignatureOperation {
         })
     }
 
+    /// The data or digest in an RSA signature; `None` if the signature is wrong.
+    pub(crate) fn recover(&self, signature: &[u8]) -> Result<Option<Vec<u8>>> {
+        let key = self.key()?;
+        let row = match (key.family(), self.padding) {
+            (KeyFamily::Rsa, Padding::Pkcs1) => mechanism::find(CKM_RSA_PKCS),
+            (KeyFamily::Rsa, Padding::None) => mechanism::find(CKM_RSA_X_509),
+            _ => None,
+        };
+        let row = row.ok_or("only RSA without PSS can recover the data of a signature")?;
+        let data = strongroom_crypto::recover(key.public(), row, &Params::None, signature).ok();
+        let Some(hash) = self.hash else { return Ok(data) };
+        let digest = data.as_deref().and_then(|it| it.strip_prefix(hash.digest_info_prefix()));
+        Ok(digest.filter(|it| it.len() == hash.len()).map(<[u8]>::to_vec))
+    }
+
     /// The mechanism for `data`. Checks the data's length.
     fn mechanism(&self, key: &Key, data: &[u8]) -> Result<&'static Mechanism> {
         let (kind, plain) = match (key.family(), self.padding) {

@@ -32,7 +32,7 @@ pub(crate) fn derive(
     };
     let path: Vec<u32> = params.path.iter().enumerate().map(index).collect::<Result<_>>()?;
     let request = DeriveKeyPair {
-        handle: wide(base_key),
+        handle: session.wire_handle(base_key),
         mechanism: params.mechanism,
         path: path.clone(),
         is_absolute: false,
@@ -42,14 +42,17 @@ pub(crate) fn derive(
     let pair = match session.hsm().derive_key_pair(request) {
         Err(Ckr(code)) if wide(code) == CKR_BIP32_INVALID_HARDENED_DERIVATION => {
             // A public key can't take a hardened step. A private key fails only on Ed25519, at an unhardened one.
-            let class = session.hsm().get_attributes(wide(base_key), vec![wide(CKA_CLASS)])?;
+            let class = session
+                .hsm()
+                .get_attributes(session.wire_handle(base_key), vec![wide(CKA_CLASS)])?;
             let is_public = class[0].value == wide(CKO_PUBLIC_KEY).to_le_bytes();
             let step = path.iter().position(|index| (*index >= HARDENED) == is_public);
             return Err(fail_at(step.unwrap_or(0), wide(code)));
         }
         answer => answer.map_err(key_handle)?,
     };
-    let (public, private) = (narrow(pair.public_handle), narrow(pair.private_handle));
+    let (public, private) =
+        (session.program_handle(pair.public_handle), session.program_handle(pair.private_handle));
     params.handles.set([public, private]);
     Ok(if private == CK_INVALID_HANDLE { public } else { private })
 }

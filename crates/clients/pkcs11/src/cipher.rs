@@ -103,7 +103,7 @@ impl CipherOperation {
             parsed.check_iv_place()?;
         }
         parsed.check_aead(direction, session.module.is_softhsm2())?;
-        let info = key_info::usable(session, wide(key), parsed.entry, usage)?;
+        let info = key_info::usable(session, session.wire_handle(key), parsed.entry, usage)?;
         let cut = parsed.entry.kind.facts().cut;
         let more = match (&parsed.wire.parameter, cut) {
             (Some(Parameter::Gcm(gcm)), Chunking::Sealed(front)) => {
@@ -125,7 +125,7 @@ impl CipherOperation {
                 _ => false,
             };
         Ok(Self {
-            key: wide(key),
+            key: session.wire_handle(key),
             direction,
             entry: parsed.entry,
             cut,

@@ -112,7 +112,8 @@ pub(crate) fn key(session: &Session<'_>, key: CK_OBJECT_HANDLE) -> Result<()> {
     kinds.extend(
         (is_softhsm2 && digest.hash != Hash::Md5).then_some(wide(CKA_STRONGROOM_DIGEST_INPUT)),
     );
-    let answer = session.hsm().get_attributes(wide(key), kinds).map_err(key_handle)?;
+    let answer =
+        session.hsm().get_attributes(session.wire_handle(key), kinds).map_err(key_handle)?;
     let secret_key = wide(CKO_SECRET_KEY).to_le_bytes();
     match answer.as_slice() {
         [class, value, ..]

@@ -17,7 +17,7 @@ use crate::authenticated_wrap;
 use crate::error::{Ckr, Result};
 use crate::key_info;
 use crate::mechanism::{self, ParsedMechanism};
-use crate::module::{Module, narrow, wide};
+use crate::module::{Module, wide};
 use crate::object::{admit, admitted};
 use crate::session::Session;
 
@@ -39,7 +39,7 @@ pub(crate) fn generate(
     let parsed = parsed.map_err(|error| of_another_vendor(given, &template, error))?;
     admit(session, &template)?;
     let request = GenerateKey { mechanism: Some(parsed.wire), template: Some(template) };
-    session.hsm().generate_key(request).map(narrow)
+    session.hsm().generate_key(request).map(|it| session.program_handle(it))
 }
 
 /// The error for an unknown mechanism. Programs such as crypto11 try a vendor's HMAC key generator first, and fall
@@ -70,7 +70,7 @@ pub(crate) fn generate_pair(
         private_template: Some(private),
     };
     let pair = session.hsm().generate_key_pair(request)?;
-    Ok((narrow(pair.public_handle), narrow(pair.private_handle)))
+    Ok((session.program_handle(pair.public_handle), session.program_handle(pair.private_handle)))
 }
 
 /// The key that wraps or unwraps, with the errors that these functions have for it.
@@ -81,7 +81,7 @@ fn wrapping_key(
     usage: CK_FLAGS,
 ) -> Result<()> {
     let unwraps = usage == CKF_UNWRAP;
-    let info = key_info::usable(session, wide(key), entry, usage);
+    let info = key_info::usable(session, session.wire_handle(key), entry, usage);
     info.map(drop).map_err(|Ckr(code)| {
         Ckr(match (code, unwraps) {
             (CKR_KEY_HANDLE_INVALID, true) => CKR_UNWRAPPING_KEY_HANDLE_INVALID,
@@ -123,9 +123,9 @@ pub(crate) fn wrap_by(
     let (iv_place, tag_place, tag_bytes) = (parsed.iv_place, parsed.tag_place, parsed.tag_bytes());
     let iv_is_made = parsed.iv_is_made;
     let request = WrapKey {
-        wrapping_handle: wide(wrapping_key_handle),
+        wrapping_handle: session.wire_handle(wrapping_key_handle),
         mechanism: Some(parsed.wire),
-        handle: wide(key),
+        handle: session.wire_handle(key),
     };
     // Approvers approve one export, so a call that has no room for it keeps its result for the next.
     let (approved_calls, earlier) =
@@ -194,12 +194,12 @@ pub(crate) fn unwrap_by(
     let template = admitted(session, template)?;
     wrapping_key(session, unwrapping_key, parsed.entry, CKF_UNWRAP)?;
     let request = UnwrapKey {
-        wrapping_handle: wide(unwrapping_key),
+        wrapping_handle: session.wire_handle(unwrapping_key),
         mechanism: Some(parsed.wire),
         wrapped,
         template: Some(template),
     };
-    session.hsm().unwrap_key(request).map(narrow)
+    session.hsm().unwrap_key(request).map(|it| session.program_handle(it))
 }
 
 /// C_DeriveKey.
@@ -211,14 +211,15 @@ pub(crate) fn derive(
 ) -> Result<CK_OBJECT_HANDLE> {
     let parsed = offered(session.module, given, CKF_DERIVE)?;
     let template = admitted(session, template)?;
-    key_info::usable(session, wide(base_key), parsed.entry, CKF_DERIVE)?;
+    key_info::usable(session, session.wire_handle(base_key), parsed.entry, CKF_DERIVE)?;
     let request = DeriveKey {
-        handle: wide(base_key),
+        handle: session.wire_handle(base_key),
         mechanism: Some(parsed.wire),
         template: Some(template),
     };
     let answer = session.hsm().derive_key(request);
-    key_info::used(session, wide(base_key), answer).map(narrow)
+    key_info::used(session, session.wire_handle(base_key), answer)
+        .map(|it| session.program_handle(it))
 }
 
 /// C_EncapsulateKey: the new key, unless only the ciphertext's length was asked for.
@@ -231,19 +232,20 @@ pub(crate) fn encapsulate(
 ) -> Result<Option<CK_OBJECT_HANDLE>> {
     let parsed = offered(session.module, given, CKF_ENCAPSULATE)?;
     let template = admitted(session, template)?;
-    let info = key_info::usable(session, wide(public_key), parsed.entry, CKF_ENCAPSULATE)?;
+    let info =
+        key_info::usable(session, session.wire_handle(public_key), parsed.entry, CKF_ENCAPSULATE)?;
     if !ciphertext.announce(info.scheme.map_or(0, Scheme::ciphertext_bytes))? {
         return Ok(None);
     }
     let request = EncapsulateKey {
-        handle: wide(public_key),
+        handle: session.wire_handle(public_key),
         mechanism: Some(parsed.wire),
         template: Some(template),
     };
     let answer = session.hsm().encapsulate_key(request);
-    let reply = key_info::used(session, wide(public_key), answer)?;
+    let reply = key_info::used(session, session.wire_handle(public_key), answer)?;
     ciphertext.write(&reply.ciphertext)?;
-    Ok(Some(narrow(reply.handle)))
+    Ok(Some(session.program_handle(reply.handle)))
 }
 
 /// C_DecapsulateKey.
@@ -257,13 +259,14 @@ pub(crate) fn decapsulate(
     let parsed = offered(session.module, given, CKF_DECAPSULATE)?;
     let ciphertext = ciphertext.at_most(DATA_BYTES_MAX, CKR_WRAPPED_KEY_LEN_RANGE)?.to_vec();
     let template = admitted(session, template)?;
-    key_info::usable(session, wide(private_key), parsed.entry, CKF_DECAPSULATE)?;
+    key_info::usable(session, session.wire_handle(private_key), parsed.entry, CKF_DECAPSULATE)?;
     let request = DecapsulateKey {
-        handle: wide(private_key),
+        handle: session.wire_handle(private_key),
         mechanism: Some(parsed.wire),
         ciphertext,
         template: Some(template),
     };
     let answer = session.hsm().decapsulate_key(request);
-    key_info::used(session, wide(private_key), answer).map(narrow)
+    key_info::used(session, session.wire_handle(private_key), answer)
+        .map(|it| session.program_handle(it))
 }

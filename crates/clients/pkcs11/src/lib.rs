@@ -33,6 +33,7 @@ mod error;
 #[cfg(test)]
 mod fake;
 mod general;
+mod handle_map;
 mod hsm;
 mod kdf;
 mod key;

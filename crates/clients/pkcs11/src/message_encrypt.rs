@@ -87,13 +87,25 @@ pub(crate) fn init(
             Direction::Decrypt => (CKF_MESSAGE_DECRYPT, CKF_DECRYPT),
         };
         session.module.check_offered(given.kind(), message)?;
-        let info = key_info::usable(session, wide(key), entry, usage)?;
+        let info = key_info::usable(session, session.wire_handle(key), entry, usage)?;
         if info.always_authenticate && direction == Direction::Decrypt {
             // There is no call between two messages in which the PIN could be given.
             let error = Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED);
-            return Err(key_info::log_refusal(session, wide(key), entry.number, usage, error));
+            return Err(key_info::log_refusal(
+                session,
+                session.wire_handle(key),
+                entry.number,
+                usage,
+                error,
+            ));
         }
-        Ok(MessageCipherOperation { key: wide(key), direction, entry, _info: info, begun: None })
+        Ok(MessageCipherOperation {
+            key: session.wire_handle(key),
+            direction,
+            entry,
+            _info: info,
+            begun: None,
+        })
     })
 }
 

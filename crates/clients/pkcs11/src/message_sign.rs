@@ -65,7 +65,13 @@ pub(crate) fn init(
         if signing.waits_for_pin {
             // There is no call between two messages in which the PIN could be given.
             let error = Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED);
-            return Err(key_info::log_refusal(session, wide(key), mechanism, usage, error));
+            return Err(key_info::log_refusal(
+                session,
+                session.wire_handle(key),
+                mechanism,
+                usage,
+                error,
+            ));
         }
         Ok(MessageSignOperation { signing, begun: false })
     })

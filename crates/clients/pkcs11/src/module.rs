@@ -13,6 +13,7 @@ use strongroom_wire::message::{MechanismReply, Personality};
 use crate::attribute_cache::AttributeCache;
 use crate::error::{Ckr, Result};
 use crate::fork::PerProcess;
+use crate::handle_map::HandleMap;
 use crate::hsm::{Hsm, HsmSession};
 use crate::key_info::KeyCache;
 use crate::lock::{lock, read, write};
@@ -31,6 +32,8 @@ pub(crate) struct Module {
     pub(crate) attributes: AttributeCache,
     /// Only in personality `softhsm2`.
     pub(crate) directory: Option<Arc<TokenDirectory>>,
+    /// Only personality `softhsm2` uses it.
+    pub(crate) handles: HandleMap,
     pub(crate) personality: Personality,
     /// Whether this was the free slot of personality `softhsm2` when the module last looked.
     pub(crate) was_free: AtomicBool,
@@ -49,6 +52,7 @@ impl Module {
             keys: KeyCache::default(),
             attributes: AttributeCache::default(),
             directory: None,
+            handles: HandleMap::default(),
             was_free: AtomicBool::new(false),
             mechanisms: OnceLock::new(),
             places: OnceLock::new(),

@@ -39,7 +39,7 @@ pub(crate) fn admitted(session: &Session<'_>, template: Template<'_>) -> Result<
 pub(crate) fn create(session: &Session<'_>, template: Template<'_>) -> Result<CK_OBJECT_HANDLE> {
     let template = admitted(session, template)?;
     let request = CreateObject { template: Some(template) };
-    session.hsm().create_object(request).map(narrow)
+    session.hsm().create_object(request).map(|it| session.program_handle(it))
 }
 
 /// C_CopyObject. A template that says nothing of CKA_TOKEN
@@ -49,7 +49,7 @@ pub(crate) fn copy(
     object: CK_OBJECT_HANDLE,
     template: Template<'_>,
 ) -> Result<CK_OBJECT_HANDLE> {
-    let handle = wide(object);
+    let handle = session.wire_handle(object);
     profile::refuse_change(handle)?;
     let template = template.to_wire()?;
     if template.attributes.iter().any(|attribute| attribute.kind == wide(CKA_TOKEN)) {
@@ -59,21 +59,21 @@ pub(crate) fn copy(
         session.made_object();
     }
     let request = CopyObject { handle, template: Some(template) };
-    session.hsm().copy_object(request).map(narrow)
+    session.hsm().copy_object(request).map(|it| session.program_handle(it))
 }
 
 /// C_GetObjectSize. The masked, replicated size is useless to a program, so the answer is CK_UNAVAILABLE_INFORMATION,
 /// as in SoftHSM2.
 pub(crate) fn size(session: &Session<'_>, object: CK_OBJECT_HANDLE) -> Result<CK_ULONG> {
-    if !profile::is(wide(object)) {
-        session.hsm().get_attributes(wide(object), vec![wide(CKA_CLASS)])?;
+    if !profile::is(session.wire_handle(object)) {
+        session.hsm().get_attributes(session.wire_handle(object), vec![wide(CKA_CLASS)])?;
     }
     Ok(CK_UNAVAILABLE_INFORMATION)
 }
 
 /// C_DestroyObject.
 pub(crate) fn destroy(session: &Session<'_>, object: CK_OBJECT_HANDLE) -> Result<()> {
-    let handle = wide(object);
+    let handle = session.wire_handle(object);
     profile::refuse_change(handle)?;
     may_change(session, handle)?;
     session.module.forget_object(handle);
@@ -88,7 +88,7 @@ pub(crate) fn set_attributes(
     object: CK_OBJECT_HANDLE,
     template: Template<'_>,
 ) -> Result<()> {
-    let handle = wide(object);
+    let handle = session.wire_handle(object);
     profile::refuse_change(handle)?;
     let template = template.to_wire()?;
     if makes_token_object(&template) {
@@ -127,9 +127,9 @@ pub(crate) fn get_attributes(
     if kinds.is_empty() {
         return Ok(());
     }
-    let answers = match profile::attributes(wide(object), &kinds) {
+    let answers = match profile::attributes(session.wire_handle(object), &kinds) {
         Some(answers) => answers,
-        None => attributes(session, wide(object), kinds)?,
+        None => attributes(session, session.wire_handle(object), kinds)?,
     };
     let mut failures = Vec::new();
     for (index, answer) in answers.iter().enumerate() {
@@ -206,7 +206,7 @@ impl FindOperation {
         let Some(page) = search.next_page(session.hsm())? else { return Ok(false) };
         self.cached += page.objects.len();
         session.module.attributes.insert(asked, page.handles.iter().copied().zip(page.objects));
-        self.found = page.handles.into_iter().rev().map(narrow).collect();
+        self.found = page.handles.into_iter().rev().map(|it| session.program_handle(it)).collect();
         Ok(true)
     }
 }
@@ -218,7 +218,10 @@ pub(crate) fn find_init(session: &Session<'_>, template: Template<'_>) -> Result
         let hits = session.module.attributes.hits();
         let mut find = FindOperation { search: None, found: Vec::new(), cached: 0, hits };
         match profile::find(&template.attributes) {
-            Some(profiles) => find.found = profiles.into_iter().rev().map(narrow).collect(),
+            Some(profiles) => {
+                find.found =
+                    profiles.into_iter().rev().map(|it| session.program_handle(it)).collect()
+            }
             None => find.search = Some(Search::new(template)),
         }
         find.next_page(session)?;

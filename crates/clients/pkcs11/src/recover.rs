@@ -12,7 +12,6 @@ use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
 use crate::key_info;
 use crate::mechanism;
-use crate::module::wide;
 use crate::operation::{self, StepOutcome};
 use crate::session::Session;
 
@@ -40,7 +39,7 @@ pub(crate) fn init(
     };
     operation::init(place, given, |given| {
         let parsed = mechanism::parse(given, session.module.personality)?;
-        let key = wide(key);
+        let key = session.wire_handle(key);
         let info = key_info::usable(session, key, parsed.entry, usage)?;
         Ok(RecoverOperation {
             key,

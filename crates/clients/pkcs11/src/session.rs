@@ -39,6 +39,16 @@ impl<'a> Session<'a> {
     pub(crate) fn hsm(&self) -> HsmSession<'a> {
         self.module.on(self.handle)
     }
+
+    /// The HSM's handle of an object that the program names.
+    pub(crate) fn wire_handle(&self, object: CK_OBJECT_HANDLE) -> u64 {
+        self.module.handles.restore(wide(object))
+    }
+
+    /// The program's handle of one of the HSM's objects.
+    pub(crate) fn program_handle(&self, object: u64) -> CK_OBJECT_HANDLE {
+        narrow(if self.module.is_softhsm2() { self.module.handles.shorten(object) } else { object })
+    }
 }
 
 impl Deref for Session<'_> {

@@ -19,7 +19,6 @@ use crate::cipher::Direction;
 use crate::error::{Ckr, Result};
 use crate::key_info::{self, KeyInfo};
 use crate::mechanism;
-use crate::module::wide;
 use crate::operation::{self, StepOutcome};
 use crate::session::Session;
 
@@ -72,7 +71,7 @@ impl SignOperation {
     ) -> Result<Self> {
         let parsed = mechanism::parse(given, session.module.personality)?;
         parsed.check_aead(Direction::Encrypt, false)?;
-        let key = wide(key);
+        let key = session.wire_handle(key);
         let info = key_info::usable(session, key, parsed.entry, usage)?;
         let kind = parsed.entry.kind;
         let hash = match &parsed.wire.parameter {

@@ -56,12 +56,12 @@ impl Monitor {
         self.outage.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The answer of the metrics port to a GET of `path`, or to another method.
-    pub fn page(&self, path: Option<&str>) -> Response<Full<Bytes>> {
+    /// The answer of the metrics port for `path`. The method does not matter: load balancers use GET, HEAD or OPTIONS.
+    pub fn page(&self, path: &str) -> Response<Full<Bytes>> {
         match (path, self.outage()) {
-            (Some("/ping"), None) => text_response(200, "pong\n"),
-            (Some("/ping"), Some(problem)) => text_response(503, format!("{}\n", problem.message)),
-            (Some("/metrics"), outage) => {
+            ("/ping", None) => text_response(200, "pong\n"),
+            ("/ping", Some(problem)) => text_response(503, format!("{}\n", problem.message)),
+            ("/metrics", outage) => {
                 let mut metrics = lock(&self.metrics);
                 metrics.has_outage = outage.is_some();
                 text_response(200, metrics.to_text(self.connections.usage()))

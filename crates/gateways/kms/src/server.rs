@@ -9,7 +9,7 @@ use std::time::Duration;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONNECTION, HeaderValue};
-use hyper::{Method, Request, Response};
+use hyper::{Request, Response};
 use strongroom_aws::document::Document;
 use strongroom_aws::http::{self, BlockingPool, HttpServer};
 use strongroom_aws::sigv4;
@@ -215,13 +215,12 @@ impl Gateway {
         is_plain_http: bool,
     ) -> Response<Full<Bytes>> {
         let (head, body) = request.into_parts();
-        let front = match (front, head.method == Method::GET, head.uri.path()) {
-            (_, true, "/ping") => return self.monitor.page(Some("/ping")),
+        let front = match (front, head.uri.path()) {
+            (None, path) | (_, path @ "/ping") => return self.monitor.page(path),
             (Some(front), ..) if front.name == KMS.name && is_sts(&head.headers) => {
                 if self.account.is_emulator { &emulator::STS } else { &STS }
             }
             (Some(front), ..) => front,
-            (None, is_get, path) => return self.monitor.page(is_get.then_some(path)),
         };
         let mut event =
             RequestEvent { source: from.ip().to_string(), is_plain_http, ..RequestEvent::begin() };

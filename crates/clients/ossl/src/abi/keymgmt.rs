@@ -14,6 +14,7 @@ use crate::ml_dsa::SETS;
 
 type NewKeyFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
 type LoadKeyFn = unsafe extern "C" fn(*const c_void, usize) -> *mut c_void;
+type SetParamsFn = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
 type OperationName = unsafe extern "C" fn(c_int) -> *const c_char;
 type HasComponentsFn = unsafe extern "C" fn(*const c_void, c_int) -> c_int;
 type ValidateFn = unsafe extern "C" fn(*const c_void, c_int, c_int) -> c_int;
@@ -26,6 +27,7 @@ type DuplicateFn = unsafe extern "C" fn(*const c_void, c_int) -> *mut c_void;
 /// Flags that select a key's parts (OSSL_KEYMGMT_SELECT_…).
 const PRIVATE: c_int = 1;
 const PUBLIC: c_int = 2;
+const DOMAIN_PARAMETERS: c_int = 4;
 
 /// A key that OpenSSL holds; empty before an import.
 pub(super) struct KeyData {
@@ -50,12 +52,12 @@ impl KeyData {
     }
 }
 
-pub(super) static RSA: [DispatchEntry; 15] = table(new_rsa, operation_of_rsa);
-pub(super) static EC: [DispatchEntry; 15] = table(new_ec, operation_of_ec);
-pub(super) static ED25519: [DispatchEntry; 15] = table(new_ed25519, operation_of_ed25519);
-pub(super) static ML_DSA_44: [DispatchEntry; 15] = table(new_ml_dsa::<0>, operation_of_ml_dsa::<0>);
-pub(super) static ML_DSA_65: [DispatchEntry; 15] = table(new_ml_dsa::<1>, operation_of_ml_dsa::<1>);
-pub(super) static ML_DSA_87: [DispatchEntry; 15] = table(new_ml_dsa::<2>, operation_of_ml_dsa::<2>);
+pub(super) static RSA: [DispatchEntry; 17] = table(new_rsa, operation_of_rsa);
+pub(super) static EC: [DispatchEntry; 17] = table(new_ec, operation_of_ec);
+pub(super) static ED25519: [DispatchEntry; 17] = table(new_ed25519, operation_of_ed25519);
+pub(super) static ML_DSA_44: [DispatchEntry; 17] = table(new_ml_dsa::<0>, operation_of_ml_dsa::<0>);
+pub(super) static ML_DSA_65: [DispatchEntry; 17] = table(new_ml_dsa::<1>, operation_of_ml_dsa::<1>);
+pub(super) static ML_DSA_87: [DispatchEntry; 17] = table(new_ml_dsa::<2>, operation_of_ml_dsa::<2>);
 
 /// The table for the reference key type, which never has a key.
 pub(super) static REFERENCE: [DispatchEntry; 4] = [
@@ -65,13 +67,15 @@ pub(super) static REFERENCE: [DispatchEntry; 4] = [
     DispatchEntry::END,
 ];
 
-const fn table(new: NewKeyFn, operation: OperationName) -> [DispatchEntry; 15] {
+const fn table(new: NewKeyFn, operation: OperationName) -> [DispatchEntry; 17] {
     [
         DispatchSlot::<NewKeyFn>::new(1).is(new),
         DispatchSlot::<LoadKeyFn>::new(8).is(load),
         DispatchSlot::<FreeFn>::new(10).is(free),
         DispatchSlot::<GetParams>::new(11).is(get_params),
         DispatchSlot::<GettableParamsFn>::new(12).is(gettable_params),
+        DispatchSlot::<SetParamsFn>::new(13).is(set_params),
+        DispatchSlot::<GettableParamsFn>::new(14).is(settable_params),
         DispatchSlot::<OperationName>::new(20).is(operation),
         DispatchSlot::<HasComponentsFn>::new(21).is(has),
         DispatchSlot::<ValidateFn>::new(22).is(validate),
@@ -199,12 +203,31 @@ unsafe extern "C" fn gettable_params(_context: *mut c_void) -> *const Param {
     PARAMS.as_ptr()
 }
 
+/// CMS makes the sender's key by copying the recipient's curve, and setting the point.
+unsafe extern "C" fn set_params(held: *mut c_void, params: *const Param) -> c_int {
+    guarded(0, || {
+        // SAFETY: a key of ours, which OpenSSL does not let others use while it changes.
+        let Some(held) = (unsafe { held.cast::<KeyData>().as_mut() }) else { return 0 };
+        // SAFETY: OpenSSL's array.
+        let given = unsafe { InputParams::new(params) };
+        let Some(point) = given.octets(c"encoded-pub-key") else { return 1 };
+        let Some(key) = held.key.as_ref().and_then(|key| key.with_point(point)) else { return 0 };
+        held.key = Some(Arc::new(key));
+        1
+    })
+}
+
+unsafe extern "C" fn settable_params(_context: *mut c_void) -> *const Param {
+    static PARAMS: [Param; 2] = [Param::octets(c"encoded-pub-key"), Param::END];
+    PARAMS.as_ptr()
+}
+
 unsafe extern "C" fn has(held: *const c_void, selection: c_int) -> c_int {
     // SAFETY: a key of ours.
     let key = unsafe { KeyData::key(held) };
     let has = match key {
         Some(key) => selection & PRIVATE == 0 || key.has_private(),
-        None => selection & (PRIVATE | PUBLIC) == 0,
+        None => selection & (PRIVATE | PUBLIC | DOMAIN_PARAMETERS) == 0,
     };
     has.into()
 }

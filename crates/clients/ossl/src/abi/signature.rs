@@ -21,12 +21,14 @@ type VerifyFinalFn = unsafe extern "C" fn(*mut c_void) -> c_int;
 type DuplicateFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
 
 /// For RSA and ECDSA: data is hashed here, piece by piece.
-pub(super) static HASHING: [DispatchEntry; 18] = [
+pub(super) static HASHING: [DispatchEntry; 20] = [
     DispatchSlot::<NewContextFn>::new(1).is(new),
     DispatchSlot::<InitFn>::new(2).is(sign_init),
     DispatchSlot::<SignFn>::new(3).is(sign),
     DispatchSlot::<InitFn>::new(4).is(verify_init),
     DispatchSlot::<VerifyFn>::new(5).is(verify),
+    DispatchSlot::<InitFn>::new(6).is(verify_init),
+    DispatchSlot::<SignFn>::new(7).is(verify_recover),
     DispatchSlot::<DigestInit>::new(8).is(digest_sign_init),
     DispatchSlot::<UpdateFn>::new(9).is(update),
     DispatchSlot::<FinalFn>::new(10).is(digest_sign_final),
@@ -158,6 +160,24 @@ unsafe extern "C" fn sign(
         let output = OutputBuffer::new(signature, length, size);
         Context::step(context, |signing| {
             output.fill(signing.signature_bytes_max()?, || signing.sign(bytes(data, data_length)))
+        })
+    }
+}
+
+unsafe extern "C" fn verify_recover(
+    context: *mut c_void,
+    data: *mut u8,
+    length: *mut usize,
+    size: usize,
+    signature: *const u8,
+    signature_length: usize,
+) -> c_int {
+    // SAFETY: OpenSSL's contract.
+    unsafe {
+        let output = OutputBuffer::new(data, length, size);
+        Context::step(context, |signing| {
+            let recover = || signing.recover(bytes(signature, signature_length))?.ok_or_else(wrong);
+            output.fill(signing.signature_bytes_max()?, recover)
         })
     }
 }

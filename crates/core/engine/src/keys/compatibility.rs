@@ -115,6 +115,20 @@ impl Connection {
         }
     }
 
+    /// SoftHSM2's length of an agreed AES key whose template has none: the longest that the secret fills.
+    pub(crate) fn agreed_key_length(
+        &self,
+        mechanism: &Mechanism,
+        key_type: u64,
+        base: &Key,
+    ) -> Option<usize> {
+        let applies = self.personality() == Personality::SoftHsm2
+            && mechanism.kind == MechanismKind::Ecdh
+            && key_type == cryptoki_sys::CKK_AES;
+        let secret_bytes = base.size_bits().div_ceil(8) as usize;
+        [32, 24, 16].into_iter().find(|length| applies && *length <= secret_bytes)
+    }
+
     /// The attributes to keep beside a new key, so that they read back as they were spelled.
     pub(crate) fn spellings(&self, given: &[Attribute]) -> Vec<Attribute> {
         let keeps = self.personality() == Personality::SoftHsm2;

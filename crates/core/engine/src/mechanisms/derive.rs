@@ -58,7 +58,8 @@ impl Connection {
         self.may_create(&draft.meta)?;
         let key_type = draft.meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
         let fixed = strongroom_crypto::fixed_length(key_type);
-        let length = derived_length(mechanism, &params, &mut draft.given, fixed)?;
+        let length = derived_length(mechanism, &params, &mut draft.given, fixed)?
+            .or(self.agreed_key_length(mechanism, key_type, base.key()?));
         if length.is_some_and(|length| length > secret_bytes_max(self.personality())) {
             return Err(strongroom_crypto::Error::KeySize.into());
         }

@@ -71,13 +71,7 @@ impl<'a> ParsedToken<'a> {
             jsonwebtoken::decode_header(token).ok().filter(|it| ALGORITHMS.contains(&it.alg));
         let header =
             header.ok_or(malformed("its header does not name the algorithm RS256, RS384, RS512, PS256, PS384, PS512, ES256 or ES384"))?;
-        if header.jwk.is_some()
-            || header.jku.is_some()
-            || header.x5c.is_some()
-            || header.x5u.is_some()
-        {
-            return Err(malformed("its header names a key of its own (jwk, jku, x5c or x5u)"));
-        }
+        // A key that the header has or points to (jwk, jku, x5c, x5u) is never used: only the issuer's stored keys count.
         if header.crit.is_some() {
             return Err(malformed("its header has critical extensions"));
         }

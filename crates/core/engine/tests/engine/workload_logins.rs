@@ -138,8 +138,8 @@ fn bad_tokens_are_refused_without_a_write() {
         (signing_input(&json!({ "alg": "none" }), &good) + ".", "does not name the algorithm"),
         (format!("{hs256}.{}", BASE64.encode(mac)), "does not name the algorithm"),
         (issuer.sign(&json!({ "alg": "RS256" }), &good), "unknown key"),
-        (stranger.sign(&json!({ "alg": "ES256", "jwk": stranger.jwk() }), &good), "key of its own"),
-        (stranger.sign(&json!({ "alg": "ES256", "jku": URL }), &good), "key of its own"),
+        (stranger.sign(&json!({ "alg": "ES256", "jwk": stranger.jwk() }), &good), "unknown key"),
+        (stranger.sign(&json!({ "alg": "ES256", "jku": URL }), &good), "unknown key"),
         (stranger.token(), "unknown key"),
         (
             issuer.token_with(&json!({ "iss": "https://issuer.example/\n" })),
@@ -172,6 +172,13 @@ fn bad_tokens_are_refused_without_a_write() {
     assert_refused(log_in(&hsm, "x"), "not a JWT");
     assert!(hsm.uses.events.lock().unwrap().is_empty());
     log_in(&hsm, &issuer.token()).unwrap().object(aes(&[]));
+}
+
+#[test]
+fn key_location_in_a_trusted_token_is_ignored() {
+    let (hsm, issuer, _) = trusting();
+    let header = json!({ "alg": "ES256", "jku": URL });
+    log_in(&hsm, &issuer.sign(&header, &claims(&json!({})))).unwrap().object(aes(&[]));
 }
 
 #[test]

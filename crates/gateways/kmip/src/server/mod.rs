@@ -106,13 +106,7 @@ impl BoundGateway {
         if let Some(listener) = self.metrics {
             let gateway = Arc::clone(&self.gateway);
             servers.spawn(server(listener, None)?.serve(
-                move |request, _| {
-                    std::future::ready(
-                        gateway
-                            .monitor
-                            .page((request.method() == "GET").then(|| request.uri().path())),
-                    )
-                },
+                move |request, _| std::future::ready(gateway.monitor.page(request.uri().path())),
                 stop.clone(),
             ));
         }
