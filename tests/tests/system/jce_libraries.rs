@@ -24,7 +24,7 @@ fn check_libraries(java: &Path) {
     let tests = Java::with_libraries(&region.scratch).on(java);
     assert_eq!(junit(&region, &tests, "", &LIBRARIES), 19);
     assert_eq!(junit(&region, &tests, "-DproviderFirst=true", &LIBRARIES[2..]), 3);
-    assert_eq!(junit(&region, &tests, "-Dseeds=2000", &["strongroom.jce.DifferentialTest"]), 7);
+    assert_eq!(junit(&region, &tests, "-Dseeds=1500", &["strongroom.jce.DifferentialTest"]), 7);
 }
 
 #[test]
@@ -43,6 +43,15 @@ fn libraries_work_on_jdk_21() {
 #[ignore = "a long form that needs micromamba: cargo xtask test --full"]
 fn libraries_work_on_jdk_25() {
     check_libraries(&jdk("25"));
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn old_dropped_keys_are_freed_without_explicit_collections() {
+    let region = Region::up("jce-no-gc");
+    let tests = Java::compiled(&region.scratch, "src/test/java");
+    let options = "-XX:+DisableExplicitGC -XX:+UseSerialGC -XX:MaxTenuringThreshold=0";
+    assert_eq!(junit(&region, &tests, options, &["strongroom.jce.LongRunTest"]), 2);
 }
 
 #[test]

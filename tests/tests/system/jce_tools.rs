@@ -4,9 +4,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
-use strongroom_tests::{
-    Java, P256, Program, RSA_2048, Region, Token as _, conda, program, release,
-};
+use strongroom_tests::{Java, P256, Program, RSA_2048, Region, conda, program, release};
 
 const PASSWORD: &str = "changeit";
 
@@ -110,7 +108,10 @@ fn check_keys_from_elsewhere(keytool: &Path, kinds: &[(&str, &str)]) -> Store {
     for (label, kind) in kinds {
         let own = format!("{label}-own");
         for label in [*label, &own] {
-            let _ = store.region.key_file(label, kind);
+            let make = format!(
+                "key generate-asymmetric-pair {kind} --public-label {label} --private-label {label} --private-attributes sign=true"
+            );
+            store.region.program("cloudhsm-cli").args(make.split(' ')).ok();
         }
         run(&format!("-certreq -alias {label} -dname CN=shop -file request"));
         assert!(!run(&format!("-list -v -alias {label}")).contains("Owner:"));
@@ -119,10 +120,18 @@ fn check_keys_from_elsewhere(keytool: &Path, kinds: &[(&str, &str)]) -> Store {
         assert!(run(&format!("-list -v -alias {label}")).contains("Owner: CN=shop\nIssuer: CN=ca"));
         run(&format!("-selfcert -alias {own}"));
         assert!(run(&format!("-list -v -alias {own}")).contains(&format!("Issuer: CN={own}")));
-        let clone = format!("-keyclone -alias {own} -dest {label}-new -new {PASSWORD}");
+        let clone =
+            format!("-keyclone -alias {own} -dest {label}-new -keypass {PASSWORD} -new {PASSWORD}");
         let warning = store.keytool(keytool, &clone).output().stderr;
-        assert!(String::from_utf8_lossy(&warning).contains(&format!("renamed to \"{label}-new\"")));
+        let warning = String::from_utf8_lossy(&warning);
+        assert!(warning.contains(&format!("renamed to \"{label}-new\"")), "{warning}");
     }
+    // The certificate is for the first version.
+    let label = kinds[0].0;
+    let rotate = format!("key rotate --filter attr.label={label} attr.class=private-key");
+    store.region.program("cloudhsm-cli").args(rotate.split(' ')).ok();
+    run(&format!("-changealias -alias {label} -destalias renamed -keypass {PASSWORD}"));
+    run("-certreq -alias renamed -file request");
     store
 }
 

@@ -74,7 +74,9 @@ final class CertificateFile {
             return null;
         }
         String alias = new String(HexFormat.of().parseHex(encoded.group(1)), StandardCharsets.UTF_8);
-        boolean isText = alias.chars().allMatch(c -> !Character.isISOControl(c) || c == '\t' || c == '\n');
+        // A year, such as 2027, would begin with a space.
+        boolean isText = !alias.startsWith(" ")
+                && alias.chars().allMatch(c -> !Character.isISOControl(c) || c == '\t' || c == '\n');
         return isText && name(alias, 0).equals(encoded.group(1)) ? alias : null;
     }
 
@@ -132,10 +134,13 @@ final class CertificateFile {
         }
     }
 
-    /** Removes the alias, with such a key too. */
+    /** Removes the alias, unless it is such a key's. */
     void delete(String alias) throws KeyStoreException {
+        if (file.isKeyEntry(storedName(alias))) {
+            throw new KeyStoreException("the file has a private key under the alias " + alias
+                    + ", which is not in the HSM: change that entry with the store type PKCS12");
+        }
         remove(alias);
-        file.deleteEntry(storedName(alias));
     }
 
     /** Nothing is written if there is no file: {@code keytool -keystore NONE}. */

@@ -94,9 +94,13 @@ public abstract class HsmKey implements Key, Destroyable {
         return label == null ? "" : new String(label, StandardCharsets.UTF_8);
     }
 
-    /** Whether this object, or another one of the same session key, came from creating the key. */
-    final boolean wasMadeHere() {
-        return handle.wasMadeHere || handle.number < 0;
+    /** Whether this program has made the key, and no key store has saved it since. */
+    final boolean isNew() {
+        return !handle.wasSaved && (handle.wasMadeHere || handle.number < 0);
+    }
+
+    final boolean isTokenKey() {
+        return handle.wasSaved || handle.number >= 0;
     }
 
     /** The parameter set of an ML-KEM or ML-DSA key. Java 22 and later ask every private and public key for it. */
@@ -110,6 +114,7 @@ public abstract class HsmKey implements Key, Destroyable {
         if (handle.number < 0) {
             hsm.makeTokenKey(handle());
         }
+        handle.wasSaved = true;
     }
 
     /** Deletes the key in the HSM. */

@@ -24,6 +24,7 @@ import java.util.Collections;
 import java.util.Date;
 import java.util.Enumeration;
 import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -199,6 +200,13 @@ public final class HsmKeyStore extends KeyStoreSpi {
     }
 
     @Override
+    public void engineSetEntry(String alias, KeyStore.Entry entry, KeyStore.ProtectionParameter protection)
+            throws KeyStoreException {
+        super.engineSetEntry(alias, entry, entry instanceof KeyStore.TrustedCertificateEntry
+                ? protection : new KeyStore.PasswordProtection(new char[0]));
+    }
+
+    @Override
     public Certificate[] engineGetCertificateChain(String alias) {
         return certificates.chain(alias);
     }
@@ -228,10 +236,13 @@ public final class HsmKeyStore extends KeyStoreSpi {
         UnsavedEntry entry;
         try {
             boolean needsLabel = needsLabel(alias, key);
+            // Another key keeps the label until the store renames it.
+            boolean mustWait = needsLabel && !search.entries(alias).isEmpty();
             if (!(key instanceof HsmKey ours)) {
-                entry = new UnsavedEntry(Import.any(hsm, key, KeySearch.labelled(alias)), false);
-            } else if (needsLabel && (ours.wasMadeHere() || ours.label().isEmpty())) {
-                setLabel(ours, alias);
+                Template template = mustWait ? new Template() : KeySearch.labelled(alias);
+                entry = new UnsavedEntry(Import.any(hsm, key, template), mustWait);
+            } else if (needsLabel && !mustWait && (ours.isNew() || ours.label().isEmpty())) {
+                rename(ours, alias);
                 entry = new UnsavedEntry(ours, false);
             } else {
                 entry = new UnsavedEntry(ours, needsLabel);
@@ -248,19 +259,43 @@ public final class HsmKeyStore extends KeyStoreSpi {
         }
     }
 
-    /** Whether no key has this label. Another key must not have it. */
+    /** Whether the key lacks this label. Another key must not have it, unless this store will rename that one. */
     private boolean needsLabel(String alias, Key key) throws KeyStoreException {
         List<HsmKey> labelled = search.entries(alias);
-        if (!labelled.isEmpty() && labelled.stream().noneMatch(found -> found.isSameKey(key))
-                && search.privateVersions(alias).stream().noneMatch(found -> found.isSameKey(key))) {
+        if (labelled.isEmpty()) {
+            return true;
+        } else if (labelled.stream().anyMatch(found -> found.isSameKey(key))
+                || search.privateVersions(alias).stream().anyMatch(found -> found.isSameKey(key))) {
+            return false;
+        }
+        unsaved.forEach((other, entry) -> {
+            if (entry.needsRename && !other.equals(alias)) {
+                labelled.remove(entry.key);
+            }
+        });
+        if (!labelled.isEmpty()) {
             throw new KeyStoreException("another key already has the label " + alias);
         }
-        return labelled.isEmpty();
+        return true;
     }
 
-    private static void setLabel(HsmKey key, String label) {
+    /** Renames the key with its other versions. */
+    private static void rename(HsmKey key, String label) {
         // Another provider's handle would name an unrelated key here.
-        key.hsm().change(key.handle(), KeySearch.labelled(label));
+        KeySearch search = new KeySearch(key.hsm());
+        String old = key.label();
+        boolean wasKnown = !old.isEmpty() && key.isTokenKey();
+        Set<HsmKey> versions = new LinkedHashSet<>(List.of(key));
+        if (wasKnown && key instanceof PrivateKey && search.entries(old).size() == 1) {
+            versions.addAll(search.privateVersions(old));
+        }
+        for (HsmKey version : versions) {
+            key.hsm().change(version.handle(), KeySearch.labelled(label));
+        }
+        if (wasKnown) {
+            Warnings.log("the key " + Warnings.quote(old) + " in the HSM was renamed to " + Warnings.quote(label)
+                    + ", because a key has one alias. Programs that use the old label no longer find it.");
+        }
     }
 
     @Override
@@ -311,10 +346,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
                 return;
             }
             if (entry.needsRename && needsLabel(alias, entry.key)) {
-                String old = entry.key.label();
-                setLabel(entry.key, alias);
-                Warnings.log("the key " + Warnings.quote(old) + " in the HSM was renamed to " + Warnings.quote(alias)
-                        + ", because a key has one alias. Programs that use the old label no longer find it.");
+                rename(entry.key, alias);
             }
             entry.key.persist();
         } catch (KeyStoreException e) {

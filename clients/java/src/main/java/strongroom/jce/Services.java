@@ -105,12 +105,12 @@ public final class Services {
         }
     }
 
-    private void rsa(String algorithm, long mechanism, Hash hash, String... aliases) {
-        cipher(algorithm, h -> new RsaCipher(h, mechanism, hash), aliases);
+    private void rsa(String algorithm, long mechanism, Hash hash) {
+        cipher(algorithm, h -> new RsaCipher(h, mechanism, hash));
     }
 
-    private void keyWrap(String algorithm, long mechanism, String... aliases) {
-        cipher(algorithm, h -> new KeyWrapCipher(h, mechanism), aliases);
+    private void keyWrap(String algorithm, long mechanism) {
+        cipher(algorithm, h -> new KeyWrapCipher(h, mechanism));
     }
 
     private void ciphers() {
@@ -121,12 +121,12 @@ public final class Services {
         block("DESede/ECB", BlockCipher.Kind.DES3_ECB);
         block("DESede/CBC", BlockCipher.Kind.DES3_CBC);
         rsa("RSA/ECB/NoPadding", Ck.CKM_RSA_X_509, null);
-        rsa("RSA/ECB/PKCS1Padding", Ck.CKM_RSA_PKCS, null, "RSA");
+        rsa("RSA/ECB/PKCS1Padding", Ck.CKM_RSA_PKCS, null);
         oaep("RSA/ECB", Ck.CKM_RSA_PKCS_OAEP);
         oaep("RSAAESWrap/ECB", Ck.CKM_RSA_AES_KEY_WRAP);
-        keyWrap("AESWrap/ECB/NoPadding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD, "AESWrap", "AES/KW/NoPadding");
+        keyWrap("AESWrap/ECB/NoPadding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD);
         keyWrap("AESWrap/ECB/PKCS5Padding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD);
-        keyWrap("AESWrap/ECB/ZeroPadding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD, "AESWrapPad", "AES/KWP/NoPadding");
+        keyWrap("AESWrap/ECB/ZeroPadding", Ck.CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD);
     }
 
     private void oaep(String algorithm, long mechanism) {

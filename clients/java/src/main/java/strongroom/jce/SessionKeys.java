@@ -1,5 +1,6 @@
 package strongroom.jce;
 
+import java.lang.management.ManagementFactory;
 import java.lang.ref.ReferenceQueue;
 import java.lang.ref.WeakReference;
 import java.util.ArrayList;
@@ -8,20 +9,18 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Supplier;
+import javax.management.JMException;
+import javax.management.ObjectName;
 
 /**
  * Destroys session keys whose Java objects are unreachable. The thread that makes the next key does this, since the
  * provider has no thread. Key objects are small, so the HSM may be full before the collector has a reason to run.
  */
 final class SessionKeys {
-    private static final int BALLAST_BYTES = 64 * 1024;
-
     private final Hsm hsm;
     private final Map<Long, Entry> known = new HashMap<>();
     private final ReferenceQueue<Handle> dropped = new ReferenceQueue<>();
     private final AtomicLong destroyedCount = new AtomicLong();
-    /** Keeps the compiler from removing the allocations that provoke a collection. */
-    private volatile byte[] ballast;
 
     SessionKeys(Hsm hsm) {
         this.hsm = hsm;
@@ -32,6 +31,7 @@ final class SessionKeys {
         final long number;
         volatile boolean destroyed;
         volatile boolean wasMadeHere;
+        volatile boolean wasSaved;
         /** Whether {@link PublicKeyCache} made it, and may destroy it at any time. */
         volatile boolean isCached;
 
@@ -123,14 +123,29 @@ final class SessionKeys {
         }
     }
 
-    private void collectGarbage() {
+    private static void collectGarbage() {
         WeakReference<Object> marker = new WeakReference<>(new Object());
         System.gc();
-        // -XX:+DisableExplicitGC ignores that call.
-        for (long left = Runtime.getRuntime().maxMemory(); left > 0 && !marker.refersTo(null); left -= BALLAST_BYTES) {
-            ballast = new byte[BALLAST_BYTES];
+        if (!marker.refersTo(null)) {
+            try {
+                DiagnosticCommands.collectGarbage();
+            } catch (LinkageError noManagementModule) {
+                // The caller gets the HSM's refusal.
+            }
         }
-        ballast = null;
+    }
+
+    /** A class of its own, because a JVM may lack the module java.management. */
+    private static final class DiagnosticCommands {
+        /** As {@code jcmd GC.run}, which -XX:+DisableExplicitGC does not turn off. */
+        static void collectGarbage() {
+            try {
+                ManagementFactory.getPlatformMBeanServer()
+                        .invoke(new ObjectName("com.sun.management:type=DiagnosticCommand"), "gcRun", null, null);
+            } catch (JMException notHotSpot) {
+                // The caller gets the HSM's refusal.
+            }
+        }
     }
 
     /** Destroys a key whose objects may still be reachable, unless it has become a token key. */

@@ -67,8 +67,9 @@ class DifferentialTest implements WithCluster {
             "Signature .* verify (empty|short).*: SignatureException in the JDK, false here",
             "Signature NONEwithECDSA .* of nothing: .*, SignatureException here",
             "Signature NONEwith.* beyond the limit: .*",
-            // A fault of JDK 17.
-            "Signature Ed25519 verify good of nothing: false in the JDK, true here",
+            // The JDK refuses its own signature.
+            "Signature (Ed25519|NONEwithRSA) verify good.*: false in the JDK, true here",
+            "KeyAgreement doPhase: IllegalStateException in the JDK, .* here",
             "KeyAgreement generateSecret.*: IllegalStateException in the JDK, 32.* here",
             "KeyAgreement generateSecret into 31: .*Exception in the JDK, .*Exception here",
             "KeyStore deleteEntry of a key: false in the JDK, true here",

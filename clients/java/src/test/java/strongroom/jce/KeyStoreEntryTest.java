@@ -66,6 +66,21 @@ class KeyStoreEntryTest implements WithCluster {
     }
 
     @Test
+    void newKeyTakesTheAliasOfARenamedOneAndKeepsItInAScratchStore() throws Exception {
+        HsmPrivateKey old = existing("entry:current");
+        HsmPrivateKey next = (HsmPrivateKey) Cluster.ec("secp256r1").getPrivate();
+        KeyStore store = store();
+        store.setEntry("entry:previous", new KeyStore.PrivateKeyEntry(old, chain(old, "a")), null);
+        store.setKeyEntry("entry:current", next, null, chain(next, "a"));
+        assertEquals(List.of("entry:current", ""), List.of(old.label(), next.label()));
+        store.store(null, null);
+        store().setKeyEntry("entry:scratch", next, null, chain(next, "a"));
+        assertEquals(List.of("entry:previous", "entry:current"), List.of(old.label(), next.label()));
+        old.destroy();
+        next.destroy();
+    }
+
+    @Test
     void storeRefusesALabelThatWasTakenMeanwhile() throws Exception {
         HsmPrivateKey key = existing("entry:mine");
         KeyStore store = store();
@@ -113,7 +128,7 @@ class KeyStoreEntryTest implements WithCluster {
         Certificate[] chain = chain(key, "leaf");
         KeyStore ordinary = KeyStore.getInstance("PKCS12");
         ordinary.load(null, null);
-        for (String alias : List.of("entry.example", "cafe", "1", "1234")) {
+        for (String alias : List.of("entry.example", "cafe", "1", "1234", "2027")) {
             ordinary.setCertificateEntry(alias, chain[0]);
         }
         PrivateKey software = KeyPairGenerator.getInstance("EC", "SunEC").generateKeyPair().getPrivate();
@@ -125,6 +140,7 @@ class KeyStoreEntryTest implements WithCluster {
         }
         assertEquals(key, ((KeyStore.PrivateKeyEntry) store.getEntry("entry.example", null)).getPrivateKey());
         store.deleteEntry("cafe");
+        assertThrows(KeyStoreException.class, () -> store.deleteEntry("software"));
         KeyStore saved = copy(store, KeyStore.getInstance("PKCS12"));
         assertFalse(saved.containsAlias("cafe"));
         assertEquals(software, saved.getKey("software", PASSWORD));
