@@ -23,6 +23,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Date;
 import java.util.Enumeration;
+import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -235,7 +236,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
         }
         UnsavedEntry entry;
         try {
-            boolean needsLabel = needsLabel(alias, key);
+            boolean needsLabel = needsLabel(alias, key, unsaved);
             // Another key keeps the label until the store renames it.
             boolean mustWait = needsLabel && !search.entries(alias).isEmpty();
             if (!(key instanceof HsmKey ours)) {
@@ -259,8 +260,8 @@ public final class HsmKeyStore extends KeyStoreSpi {
         }
     }
 
-    /** Whether the key lacks this label. Another key must not have it, unless this store will rename that one. */
-    private boolean needsLabel(String alias, Key key) throws KeyStoreException {
+    /** Whether the key lacks this label. Another key must not have it, unless a pending entry will rename that one. */
+    private boolean needsLabel(String alias, Key key, Map<String, UnsavedEntry> pending) throws KeyStoreException {
         List<HsmKey> labelled = search.entries(alias);
         if (labelled.isEmpty()) {
             return true;
@@ -268,7 +269,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
                 || search.privateVersions(alias).stream().anyMatch(found -> found.isSameKey(key))) {
             return false;
         }
-        unsaved.forEach((other, entry) -> {
+        pending.forEach((other, entry) -> {
             if (entry.needsRename && !other.equals(alias)) {
                 labelled.remove(entry.key);
             }
@@ -330,13 +331,26 @@ public final class HsmKeyStore extends KeyStoreSpi {
         List<String> aliases = new ArrayList<>(unsaved.keySet());
         Collections.reverse(aliases);
         for (String alias : aliases) {
-            UnsavedEntry entry = unsaved.get(alias);
-            if (entry != null) {
-                save(alias, entry);
-                unsaved.values().removeIf(other -> other.key.equals(entry.key));
-            }
+            saveInOrder(alias, aliases, new HashSet<>());
         }
         certificates.store(out, password);
+    }
+
+    /** Saves the entry, after that of any key that still has its label. */
+    private void saveInOrder(String alias, List<String> aliases, Set<String> waiting) throws IOException {
+        UnsavedEntry entry = unsaved.get(alias);
+        if (entry == null || !waiting.add(alias)) {
+            return;
+        }
+        List<HsmKey> holders = entry.needsRename ? search.entries(alias) : List.of();
+        for (String other : holders.isEmpty() ? List.<String>of() : aliases) {
+            UnsavedEntry first = unsaved.get(other);
+            if (first != null && !first.key.equals(entry.key) && holders.contains(first.key)) {
+                saveInOrder(other, aliases, waiting);
+            }
+        }
+        save(alias, entry);
+        unsaved.values().removeIf(other -> other.key.equals(entry.key));
     }
 
     private void save(String alias, UnsavedEntry entry) throws IOException {
@@ -345,7 +359,7 @@ public final class HsmKeyStore extends KeyStoreSpi {
                 certificates.remove(alias);
                 return;
             }
-            if (entry.needsRename && needsLabel(alias, entry.key)) {
+            if (entry.needsRename && needsLabel(alias, entry.key, Map.of())) {
                 rename(entry.key, alias);
             }
             entry.key.persist();

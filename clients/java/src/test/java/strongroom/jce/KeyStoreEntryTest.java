@@ -81,6 +81,24 @@ class KeyStoreEntryTest implements WithCluster {
     }
 
     @Test
+    void failedRenameLeavesTheLabelToOneKey() throws Exception {
+        HsmPrivateKey old = existing("entry:held");
+        HsmPrivateKey next = (HsmPrivateKey) Cluster.ec("secp256r1").getPrivate();
+        KeyStore store = store();
+        store.setKeyEntry("entry:aside", old, null, chain(old, "a"));
+        store.setKeyEntry("entry:held", next, null, chain(next, "a"));
+        HsmPrivateKey other = existing("entry:aside");
+        assertThrows(IOException.class, () -> store.store(null, null));
+        assertEquals(List.of("entry:held", ""), List.of(old.label(), next.label()));
+        other.destroy();
+        store.setKeyEntry("entry:aside", old, null, chain(old, "a"));
+        store.store(null, null);
+        assertEquals(List.of("entry:aside", "entry:held"), List.of(old.label(), next.label()));
+        old.destroy();
+        next.destroy();
+    }
+
+    @Test
     void storeRefusesALabelThatWasTakenMeanwhile() throws Exception {
         HsmPrivateKey key = existing("entry:mine");
         KeyStore store = store();
