@@ -29,13 +29,13 @@ KERNEL_OPTIONS = [
 QCOW2_BYTES = 32 << 30
 
 
-def kernel_image(root: Path, archive: bytes, version: str, zstd_level: int) -> bytes:
+def kernel_image(root: Path, archive: bytes, os_release: str, zstd_level: int) -> bytes:
     """The unified kernel image: systemd's stub, the kernel, its command line and the initramfs."""
     kernels = list(root.rglob("vmlinuz*"))
     if len(kernels) != 1:
         raise BuildError(f"the packages have {len(kernels)} kernels: give exactly one")
     (root / "initramfs").write_bytes(archive)
-    (root / "os-release").write_text(f'ID=strongroom\nNAME="Strongroom appliance"\nVERSION_ID={version}\n')
+    (root / "os-release").write_text(os_release)
     libraries = root / initramfs.LIBRARIES
     output_of(libraries / initramfs.LOADER, "--library-path", libraries, initramfs.packaged(root, "usr/bin/zstd"),
               f"-{zstd_level}", "-T0", "--long=23", root / "initramfs", env={})
@@ -46,6 +46,11 @@ def kernel_image(root: Path, archive: bytes, version: str, zstd_level: int) -> b
         f"--cmdline={' '.join(KERNEL_OPTIONS)}", f"--os-release=@{root}/os-release", f"--output={root}/uki",
         env={"PATH": os.environ["PATH"], "PYTHONPATH": f"{root}/usr/lib/python3/dist-packages", "SOURCE_DATE_EPOCH": "0"})
     return (root / "uki").read_bytes()
+
+
+def newest_time(root: Path) -> int:
+    """When Debian made the newest of the unpacked packages. Unlike the time of the build, it is the same in each build."""
+    return int(max(it.stat().st_mtime for it in root.glob("usr/share/doc/*/changelog*") if it.is_file()))
 
 
 def copyright_of(root: Path, packages: list[DebianPackage]) -> str:
@@ -78,11 +83,12 @@ def build(stem: Path, version: str, packages_directory: Path, programs: dict[str
     with tempfile.TemporaryDirectory() as temporary:
         root = Path(temporary).resolve()
         packages = debian_packages.unpack(packages_directory, root)
+        os_release = f'ID=strongroom\nNAME="Strongroom appliance"\nVERSION_ID={version}\nPACKAGES_TIME={newest_time(root)}\n'
         stripped = {path: root / f"program-{number}" for number, path in enumerate(programs)}
         for path, file in programs.items():
             output_of("strip", "-o", stripped[path], file)
         copyright_text = our_copyright + copyright_of(root, packages)
-        raw = disk.raw(kernel_image(root, initramfs.make(root, stripped, copyright_text), version, zstd_level))
+        raw = disk.raw(kernel_image(root, initramfs.make(root, stripped, copyright_text, os_release), os_release, zstd_level))
     Path(f"{stem}.img").write_bytes(raw)
     Path(f"{stem}.qcow2").write_bytes(disk.qcow2(raw, QCOW2_BYTES))
     Path(f"{stem}.copyright").write_text(copyright_text, "utf-8")

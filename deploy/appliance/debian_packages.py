@@ -13,7 +13,8 @@ from pathlib import Path
 
 SUITE = "trixie"
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
-KERNEL = "linux-image-cloud-amd64"
+# The cloud kernel lacks e1000.
+KERNEL = "linux-image-amd64"
 # Beside the kernel, the image has files of these. gcc-14-base has the licence of libgcc-s1.
 SYSTEM = ["ca-certificates", "dmsetup", "e2fsprogs", "gcc-14-base", "libblkid1", "libc6", "libcap2", "libcom-err2",
           "libdevmapper1.02.1", "libext2fs2t64", "libgcc-s1", "libpcre2-8-0", "libselinux1", "libudev1", "libuuid1",

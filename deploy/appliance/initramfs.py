@@ -1,18 +1,26 @@
 """The appliance's whole file system, as a cpio archive. It has no shell and no other interpreter."""
 
+import functools
 import lzma
 import os
 import re
 import stat
+from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from debian_packages import BuildError, output_of
+from debian_packages import KERNEL, BuildError, output_of
 
 LIBRARIES = "usr/lib/x86_64-linux-gnu"
 LOADER = "ld-linux-x86-64.so.2"
-# The kernel has NVMe, the TPM and ext4 built in. Init loads these, and then forbids all others.
+# Init loads these, and then forbids all others. The kernel has the TPM built in. ext4 asks for crc32c only at run time.
 MODULES = ["virtio_pci", "virtio_rng", "virtio_blk", "virtio_scsi", "sd_mod", "virtio_net", "button", "evdev",
-           "aesni_intel", "sha256_ssse3", "xts", "authenc", "dm_integrity", "dm_crypt", "ext4"]
+           "aesni_intel", "sha256_ssse3", "xts", "authenc", "dm_integrity", "dm_crypt", "crc32c_generic", "ext4"]
+# Init loads these only if the machine has a device for them.
+DRIVERS = ["nvme", "ahci", "vmw_pvscsi", "e1000", "e1000e", "vmxnet3", "ena", "gve", "hv_storvsc", "hv_netvsc", "hv_utils"]
+# Hyper-V's devices appear only after their bus's driver, when it is too late.
+BUS_DRIVERS = {"hv_storvsc": "hv_vmbus", "hv_netvsc": "hv_vmbus", "hv_utils": "hv_vmbus"}
+# Later kernels have these in their library.
+OPTIONAL_MODULES = ["sha256_ssse3", "crc32c_generic"]
 TEXT_FILES = {
     # crates/operations/appliance-init has this id too.
     "etc/passwd": "root:x:0:0::/:/nonexistent\nstrongroom:x:1000:1000::/data/server:/nonexistent\n",
@@ -47,13 +55,13 @@ class CpioArchive:
         return bytes(archive)
 
 
-def make(root: Path, programs: dict[str, Path], copyright_text: str) -> bytes:
+def make(root: Path, programs: dict[str, Path], copyright_text: str, os_release: str) -> bytes:
     """`root` has the unpacked packages. `programs` are ours, by their paths in the image."""
     archive = CpioArchive()
     for directory in ["data", "proc", "run", "sys", "tmp"]:
         archive.add(directory, mode=stat.S_IFDIR | 0o755)
     archive.add("dev/console", mode=stat.S_IFCHR | 0o600)
-    for path, text in TEXT_FILES.items():
+    for path, text in (TEXT_FILES | {"etc/os-release": os_release}).items():
         archive.add(path, text.encode())
     for path, target in LINKS.items():
         archive.add(path, target.encode(), stat.S_IFLNK | 0o777)
@@ -64,8 +72,10 @@ def make(root: Path, programs: dict[str, Path], copyright_text: str) -> bytes:
     archive.add("etc/mke2fs.conf", packaged(root, "etc/mke2fs.conf").read_bytes())
     authorities = sorted(packaged(root, "usr/share/ca-certificates").rglob("*.crt"))
     archive.add("etc/ssl/certs/ca-certificates.crt", b"".join(file.read_bytes().rstrip() + b"\n" for file in authorities))
-    for number, (name, contents) in enumerate(modules(root).items()):
-        archive.add(f"usr/lib/modules/{number:02}-{name}.ko", contents, stat.S_IFREG | 0o600)
+    for number, (name, module) in enumerate(modules(root).items()):
+        archive.add(f"usr/lib/modules/{number:02}-{name}.ko", module.contents, stat.S_IFREG | 0o600)
+        if module.devices:
+            archive.add(f"usr/lib/modules/{number:02}-{name}.devices", "".join(f"{it}\n" for it in sorted(module.devices)).encode())
     archive.add("usr/share/doc/copyright", copyright_text.encode())
     return archive.encode()
 
@@ -86,31 +96,44 @@ def add_program(archive: CpioArchive, root: Path, path: str, file: Path, permiss
             add_program(archive, root, library, packaged(root, library), 0o755)
 
 
-def modules(root: Path) -> dict[str, bytes]:
-    """The contents of MODULES and of those that they need, in the order of loading, without built-in ones."""
+@dataclass
+class KernelModule:
+    contents: bytes
+    # Patterns of the devices that need it; none if it is always loaded.
+    devices: set[str]
+
+
+def modules(root: Path) -> dict[str, KernelModule]:
+    """MODULES, DRIVERS and those that they need, in the order of loading, without built-in ones."""
 
     def name_of(path: str | Path) -> str:
         return Path(path).name.partition(".ko")[0].replace("-", "_")
 
     files = {name_of(path): path for path in root.rglob("*.ko*")}
     built_in = {name_of(line) for listing in root.rglob("modules.builtin") for line in listing.read_text().split()}
-    found: dict[str, bytes] = {}
+    found: dict[str, KernelModule] = {}
 
-    def add(name: str) -> None:
-        if name in found or name in built_in:
-            return
+    @functools.cache
+    def read(name: str) -> bytes:
         if name not in files:
-            # Linux 6.16 moved the accelerated SHA-256 into its library.
-            if name == "sha256_ssse3":
-                return
-            raise BuildError(f"the kernel has no module {name}: use Debian's cloud kernel, with all of its packages")
-        contents = files[name].read_bytes()
-        contents = lzma.decompress(contents) if files[name].suffix == ".xz" else contents
-        for needed in b",".join(re.findall(rb"\0depends=([^\0]*)", contents)).decode().split(","):
-            if needed:
-                add(name_of(needed))
-        found[name] = contents
+            raise BuildError(f"the kernel has no module {name}: use Debian's {KERNEL}, with all of its packages")
+        return lzma.decompress(files[name].read_bytes()) if files[name].suffix == ".xz" else files[name].read_bytes()
+
+    def field(name: str, key: bytes) -> list[str]:
+        return [it.decode() for it in re.findall(rb"(?<=\0)" + key + rb"=([^\0]+)", read(name))]
+
+    def add(name: str, devices: set[str]) -> None:
+        if name in built_in or (name in OPTIONAL_MODULES and name not in files):
+            return
+        for needed in filter(None, ",".join(field(name, b"depends")).split(",")):
+            add(name_of(needed), devices)
+        module = found.setdefault(name, KernelModule(read(name), set(devices)))
+        if module.devices:
+            module.devices |= devices
 
     for name in MODULES:
-        add(name)
+        add(name, set())
+    for name in DRIVERS:
+        if name not in built_in:
+            add(name, set(field(BUS_DRIVERS.get(name, name), b"alias")))
     return found

@@ -31,7 +31,11 @@ pub(super) fn observe(
     }
     let Some(claim) = server.claim else {
         let machine = new_machine(server.erasures);
-        return ServerState::Empty { address: address(machine), new_hsm_id: hsm_id(machine) };
+        return ServerState::Empty {
+            is_appliance: false,
+            address: address(machine),
+            new_hsm_id: hsm_id(machine),
+        };
     };
     if claim.kit != kit {
         return ServerState::Refusing(

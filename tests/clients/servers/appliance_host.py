@@ -131,6 +131,7 @@ class Bucket(http.server.ThreadingHTTPServer):
         tls.load_cert_chain("s3.crt", "s3.key")
         self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
         self.url, self.key_id, self.objects = f"https://{host}:9443", key_id, {}
+        self.demands_encryption = False
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def handle_error(self, *_):
@@ -152,6 +153,8 @@ class BucketHandler(http.server.BaseHTTPRequestHandler):
             return 200, "".join(f"<Contents><Key>{name}</Key><Size>{len(data)}</Size></Contents>" for name, data in found).encode()
         if self.command in ("GET", "HEAD"):
             return (200, objects[key]) if key in objects else (404, b"<Error><Code>NoSuchKey</Code></Error>")
+        if self.command == "PUT" and self.server.demands_encryption and "x-amz-server-side-encryption" not in self.headers:
+            return 403, b"<Error><Code>AccessDenied</Code></Error>"
         if self.command == "PUT":
             objects[key] = body
         if self.command == "DELETE" and not query:

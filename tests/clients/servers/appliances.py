@@ -5,6 +5,7 @@ In the long form $S3 is moto's command, and $OLD_SERVER is version 0.4.0.
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -13,8 +14,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from appliance_host import Appliance, ApplianceTpm, Bucket, Image, claim_options
-from harness import IS_FULL, attempt, case, finish, refused, strongroom, wait_for
-from harness.servers import (INIT, KIT, MODULE, OWNER, STARTED, STRONGROOM, USER_PIN, Server, assert_healthy, killed_at, labels, make_key,
+from harness import IS_FULL, attempt, case, finish, refused, shell, strongroom, wait_for
+from harness.servers import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, STARTED, STRONGROOM, USER_PIN, Server, assert_healthy, cli, killed_at, labels, make_key,
                              problems, reported, status, wait_for_backup)
 
 SECRET = "the-secret-of-the-bucket"
@@ -51,6 +52,10 @@ def no_failed_call(directory):
     assert "failed" not in Path("calls").read_text(), Path("calls").read_text()
 
 
+def key_sequence(directory):
+    return int(re.search(r'"cluster_key_sequence": *(\d+)', Path(directory, "client.json").read_text())[1])
+
+
 def give_up(*_):
     sys.exit("timed out: " + ", ".join(f"{it} has the exit code {it.process.returncode}" for it in STARTED))
 
@@ -66,7 +71,8 @@ with case("nothing is claimed without the right machine, image and settings"):
     init = ["init", first, "--dir", "prod", *INIT]
     refused("which no --machine names", *init, *claim_options(second), *SETTINGS, "--dry-run")
     refused("(PCR 4)", *init, "--appliance", newer.file, "--machine", first.machine.hash, *SETTINGS)
-    refused("is an appliance: add --appliance", *init)
+    for mode in [["--dry-run"], []]:
+        refused("is an appliance: add --appliance", *init, *mode)
     Path("booted.img").write_bytes(image.file.read_bytes().ljust(3 << 20, b"\0") + b"seal".ljust(4096, b"\0"))
     refused("has booted from this disk", *init, "--appliance", "booted.img", "--machine", first.machine.hash, *SETTINGS)
     refused("add --backup-to s3://", *init, *claim_options(first))
@@ -108,6 +114,28 @@ with case("settings change later, and their secret shows nowhere"):
     texts = [json.dumps(changed), first.log.read_text(), json.dumps(status("prod")), *(it.read_text() for it in processes)]
     assert not any(SECRET in it for it in texts)
 
+with case("the owner sets what a server's operator may set"):
+    change = ["appliance", "set", "--dir", "prod", *KIT]
+    for words, *options in [("2..=5000", "--backup-keep", "1"), ("give --audit-to s3://", "--audit-to", "/data"), ("expected AES256", "--s3-encryption", "x"),
+                            ("name exactly one", "--advertise", "192.0.2.1")]:
+        refused(words, *change, *options)
+    bucket.demands_encryption = True
+    refused("--s3-encryption", "backup", "create", "--dir", "prod")
+    strongroom(*change, "--s3-encryption", "AES256", "--audit-to", "s3://site/logs", "--audit-every", "1s", "--backup-budget", "50GB", "--log-level", "info")
+    wait_for("the audit archive", lambda: any(name.startswith("logs/") for name in list(bucket.objects)))
+    assert (first.dir / "environment").read_text() == "STRONGROOM_S3_ENCRYPTION=AES256\nSTRONGROOM_LOG=info\n"
+    [changed] = reported(*change, "--audit-every", "", "--log-level", "")["appliances"]
+    assert changed["server-options"] == {"s3-encryption": "AES256", "audit-to": "s3://site/logs", "backup-budget": "50GB"}, changed
+
+with case("status has the kernel, and warns of a silent time server"):
+    assert status("prod")["appliances"]["verified"][0]["kernel"] == os.uname().release and not problems("prod", "no-time-server")
+    (first.files / "time-failure").write_text("ntp.example: timed out")
+    assert "ntp.example: timed out" in problems("prod", "no-time-server")[0]
+    (first.files / "time-failure").unlink()
+
+with case("the only appliance is not told to boot a new disk"):
+    refused("Keep it running", "replace", first, "--dir", "prod", *OWNER, "--appliance", newer.file, "--machine", first.machine.hash)
+
 with case("logs has every source, escaped"):
     (first.files / "system.log").write_text("[0.1] init has started\n[0.2] a \x1b[2J driver\n")
     logs = wait_for("the new line", lambda: "driver" in (text := strongroom("logs", first, "--dir", "prod")) and text)
@@ -122,7 +150,8 @@ with case("a new appliance inherits the settings, and replaces nothing with wron
     strongroom("leave", second, "--dir", "prod", *KIT)
     wait_for("its new volume", lambda: second.states[-1] == "new" and second.get("/live")[0] == 200)
     strongroom("add", second, "--dir", "prod", *OWNER, *claim_options(second))
-    assert "SECONDKEY" in (second.dir / "appliance.json").read_text()
+    assert all(it in (second.dir / "appliance.json").read_text() for it in ["SECONDKEY", "AES256"])
+    refused("Keep it running", "replace", first, "--dir", "prod", *OWNER, "--appliance", newer.file, "--machine", first.machine.hash)
     assert_appliances("prod", [first, second], was_ordinary=False)
 
 with case("a wrong access key reaches only one member, also if the command is repeated"):
@@ -148,6 +177,7 @@ with case("a second appliance set, from another directory, stores nothing"):
         running.send_signal(signal.SIGSTOP)
         refused("no setting was changed", "appliance", "set", second, "--dir", "prod-copy", *KIT, "--backup-to", "s3://site/loser")
         assert destinations() == ["s3://site/prod", "s3://site/winner"]
+        refused("such as `appliance set`", "replace", second, "--force", "--dir", "prod-copy", *OWNER, *claim_options(second))
         running.send_signal(signal.SIGCONT)
         output = running.communicate()[0]
         assert running.returncode == 0 and destinations() == ["s3://site/winner"] * 2, output
@@ -251,6 +281,15 @@ with case("an older version's backup is restored onto an appliance"):
                "--backup-to", "s3://site/raised", *MOTO)
     assert_appliances("raised", [a], was_ordinary=True)
 
+with case("a dry run of a move names the security domain"):
+    [a], only = boot([0], image), Server()
+    strongroom("init", only, "--dir", "domain", *INIT)
+    shell("for it in a b; do openssl genrsa 3072 | openssl rsa -pubout -out $it.pem; done")
+    cli("domain", ADMIN_PIN, "cluster", "security-domain", "create", "--threshold", "2", "--key-holder", "a.pem", "b.pem")
+    ran = attempt("replace", only, a, "--dir", "domain", *OWNER, *claim_options(a), "--backup-to", "s3://site/domain", *MOTO, "--dry-run")
+    assert "security-domain delete" in ran.stdout + ran.stderr and "admit appliances only" not in ran.stdout, ran
+    only.kill()
+
 with case("a cluster moves onto appliances without a failed call"):
     a, b, c = boot([0, 1, 2], image)
     make_key("moved", "old")
@@ -262,8 +301,11 @@ with case("a cluster moves onto appliances without a failed call"):
         killed_at("joined the cluster", "replace", old[1], b, *owner, *claim_options(b))
         strongroom("replace", old[1], b, "--dir", "moved-copy", "--kit", "moved/recovery-kit", *OWNER)
         steps = reported("replace", old[2], c, *owner, *claim_options(c), "--dry-run")["steps"]
-        assert "admit appliances only" in steps[-1] and c.states == ["new"], steps
+        assert any("admit appliances only" in it for it in steps) and c.states == ["new"], steps
+        sequence = key_sequence("moved")
         strongroom("replace", old[2], c, *owner, *claim_options(c))
+    # One new key after the removal, and one that an appliance has made after that.
+    assert key_sequence("moved") == sequence + 2
     assert_appliances("moved", [a, b, c], was_ordinary=True)
 
 with case("logs --follow outlasts the restarts of appliance set, which fail no call"):
@@ -313,7 +355,7 @@ with case("a new kit keeps the identities"):
     strongroom("add", a, b, c, *owner, *claim_options(a, b, c))
 
 with case("an upgrade replaces one machine at a time, and drops the old image"):
-    refused("boot its machine from a new disk", "replace", a, *owner, "--appliance", newer.file, "--machine", a.machine.hash)
+    refused("Keep the old disk and TPM", "replace", a, *owner, "--appliance", newer.file, "--machine", a.machine.hash)
     [d] = boot([3], newer)
     with no_failed_call("moved"):
         assert "no longer approved" not in strongroom("replace", a, d, *owner, *claim_options(d))

@@ -1,6 +1,7 @@
-"""Three appliances with both gateways, by the manual's page as printed: a power cut, an upgrade, and the loss of the site.
+"""Three appliances with both gateways, by the manual's page as printed: a power cut, a new resolver, an upgrade, and the loss of the site.
 
-Environment: STRONGROOM, with the appliance's init and the PKCS#11 module beside it; S3, which is moto's command.
+Environment: STRONGROOM, with the appliance's init and the PKCS#11 module beside it; RELEASED_PROGRAM, which the first image has with that init;
+S3, which is moto's command.
 """
 
 import atexit
@@ -10,7 +11,6 @@ import os
 import re
 import secrets
 import shutil
-import signal
 import socket
 import struct
 import subprocess
@@ -22,6 +22,7 @@ from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
 import boto3
+import libvirt_host
 from appliance_guest import SERVER_PORT, make_image
 from containers.runner import REPOSITORY, isolate, set_names
 from cryptography.hazmat.primitives import hashes, serialization
@@ -35,8 +36,9 @@ from owner import PROGRAMS
 
 PAGE = REPOSITORY / "docs/manual/operate/appliances.md"
 WORK_DIR = Path(os.environ["WORK_DIR"])
-HOST = "192.0.2.1"
-ADDRESSES = {"s3.example": HOST} | {f"hsm{number}.example": f"{HOST}{number}" for number in range(1, 5)}
+HOST, NEW_RESOLVER = "192.0.2.1", "192.0.2.53"
+ADDRESSES = {"s3.example": HOST} | {f"hsm{number}.example": f"{HOST}{number}" for number in range(1, 4)}
+NAMES = ["hsm1", "hsm2", "hsm3"]
 S3_PORT = 9000
 NTP_EPOCH_SECONDS = 2208988800
 # So that the guests have something to correct, though less than `status` reports.
@@ -77,16 +79,19 @@ def follow(words):
     return output
 
 
-def serve_udp(port, answer):
-    server = socket.socket(type=socket.SOCK_DGRAM)
-    server.bind((HOST, port))
+def serve_udp(port, answer, address=HOST):
+    """Returns the set of those that have asked."""
+    server, senders = socket.socket(type=socket.SOCK_DGRAM), set()
+    server.bind((address, port))
 
     def serve():
         while True:
             request, sender = server.recvfrom(1500)
+            senders.add(sender[0])
             server.sendto(answer(request), sender)
 
     threading.Thread(target=serve, daemon=True).start()
+    return senders
 
 
 def answer_dns(request):
@@ -114,6 +119,7 @@ def prepare_site():
     os.chdir(FILES)
     shell(f"ip link add br0 address 02:00:00:00:00:02 type bridge; ip address add {HOST}/24 dev br0; ip link set br0 up")
     set_names(ADDRESSES)
+    libvirt_host.start()
     serve_udp(53, answer_dns)
     serve_udp(123, answer_sntp)
     # moto would take a part of the host's name for the bucket.
@@ -131,20 +137,10 @@ def prepare_site():
 
 def wait_for_servers(numbers, state):
     for number in numbers:
-        console = Path(f"hsm{number}/console.log")
-        started = wait_for_guest(f"hsm{number} boots", lambda it=console: re.search(r"starting the server: (\w+)\s", it.read_text("latin-1")))
-        assert started[1] == state, console.read_text("latin-1")
+        name = f"hsm{number}"
+        started = wait_for_guest(f"{name} boots", lambda it=name: re.search(r"starting the server: (\w+)\s", libvirt_host.console(it)))
+        assert started[1] == state, libvirt_host.console(name)
         wait_for_guest(f"hsm{number} listens", lambda it=number: listens(f"hsm{it}.example", SERVER_PORT))
-
-
-def cut_power(numbers):
-    # The TPMs first, or swtpm would shut them down in order.
-    processes = [int(Path(f"hsm{number}/{name}.pid").read_text()) for name in ["tpm", "qemu"] for number in numbers]
-    for process in processes:
-        os.kill(process, signal.SIGKILL)
-    # This script is the namespace's first process, so it is the daemons' parent.
-    for process in processes:
-        os.waitpid(process, 0)
 
 
 def status(directory):
@@ -230,20 +226,19 @@ def assert_has_programs_keys():
 
 
 def create_cluster():
-    follow("appliance configure")
-    follow("qemu-system")
+    follow("EMULATION=")
+    follow("virt-install")
     wait_for_servers([1, 2, 3], "new")
-    follow("hsm?/console.log")
+    follow("hsm?.console")
     progress("three appliances have booted")
     follow("strongroom init")
-    follow("strongroom status")
     assert_members("prod", {1: "first", 2: "first", 3: "first"})
     follow("crypto sign")
     type_in("cloudhsm-cli key generate-file --encoding pem --path first.pem --filter attr.label=first-public")
     type_in(f"strongroom backup drill --dir prod {KIT}")
     sources = {line.split()[0] for line in follow("strongroom logs").splitlines()}
     assert sources == {"system", "server", "hsm", "kms", "kmip"}, sources
-    assert all("moved the clock by" in it.read_text("latin-1") for it in FILES.glob("hsm?/console.log"))
+    assert all("moved the clock by" in libvirt_host.console(it) for it in NAMES)
     metrics = build_opener(ProxyHandler({})).open("http://hsm1.example:9226/metrics", timeout=60).read().decode()
     assert 14e9 < float(re.search(r"^strongroom_hsm_audit_log_bytes_max\S* (\S+)", metrics, re.M)[1]) < 16e9, "half of the volume"
     progress("they are verified, take the time, sign, and pass a drill")
@@ -251,8 +246,8 @@ def create_cluster():
 
 def lose_power(gateway_keys):
     with running_program():
-        cut_power([1, 2, 3])
-    type_in("boot 1; boot 2; boot 3")
+        libvirt_host.cut_power(NAMES)
+    type_in("for n in 1 2 3; do virsh start hsm$n; done")
     wait_for_servers([1, 2, 3], "claimed")
     wait_until_all_serve("prod")
     assert_has_programs_keys()
@@ -260,27 +255,40 @@ def lose_power(gateway_keys):
     progress("all three lost their power while a program made keys, and came back with every key")
 
 
+def move_resolver():
+    shell(f"ip address add {NEW_RESOLVER}/24 dev br0")
+    senders = serve_udp(53, answer_dns, NEW_RESOLVER)
+    follow(f"--resolver {NEW_RESOLVER}")
+    follow("virsh -q shutdown")
+    wait_for_servers([2], "claimed")
+    wait_until_all_serve("prod")
+    wait_for_guest("it asks the new resolver", lambda: ADDRESSES["hsm2.example"] in senders)
+    progress("a claimed appliance has another resolver after its power button")
+
+
 def upgrade(gateway_keys):
     follow("appliance set")
+    assert sum(it["kind"] == "image-old" for it in status("prod")["problems"]) == 3
     type_in(f"IMAGE={WORK_DIR}/newer.img")
-    follow("create 4")
-    wait_for_servers([4], "new")
     with running_program():
+        follow("old-hsm1.img")
+        wait_for_servers([1], "new")
         follow("strongroom replace")
-        cut_power([1])
         wait_for_more_calls()
     assert all(it.startswith("made ") for it in calls()), [it for it in calls() if not it.startswith("made ")]
-    assert_members("prod", {2: "first", 3: "first", 4: "newer"})
-    assert_keys_work(4, gateway_keys)
+    assert_members("prod", {1: "newer", 2: "first", 3: "first"})
+    follow("strongroom status")
+    assert_keys_work(1, gateway_keys)
     progress(f"a newer image replaced one member, and none of {len(calls())} rounds of signing and making a key failed")
 
 
 def lose_site(gateway_keys):
     wait_for_guest("a backup has all changes", lambda: (status("prod")["backups"] or {}).get("has-all-changes"))
-    cut_power([2, 3, 4])
+    libvirt_host.cut_power(NAMES)
     type_in("mkdir offline; mv prod/recovery-kit offline; mv prod/client.json application.json; STRONGROOM_CONFIG=$PWD/application.json")
-    for directory in ["prod", "hsm1", "hsm2", "hsm3", "hsm4"]:
-        shutil.rmtree(directory)
+    shutil.rmtree("prod")
+    for name in NAMES:
+        libvirt_host.remove(name)
     follow("do create")
     wait_for_servers([1, 2, 3], "new")
     follow("strongroom restore")
@@ -292,20 +300,21 @@ def lose_site(gateway_keys):
 
 def show_consoles_after_failure():
     if hasattr(sys, "last_value"):
-        for console in sorted(FILES.glob("hsm?/console.log")):
+        for console in sorted([*libvirt_host.CONSOLES.glob("*.console"), Path("/var/log/libvirtd.log")]):
             print(f"--- {console}", *console.read_text("latin-1").splitlines()[-30:], sep="\n", file=sys.stderr)
 
 
 def main():
-    for name in ["first", "newer"]:
+    for name, added in [("first", {"usr/bin/strongroom": Path(os.environ["RELEASED_PROGRAM"])}), ("newer", None)]:
         if not (WORK_DIR / f"{name}.img").exists():
-            make_image(WORK_DIR / name, PROGRAMS, version=name)
+            make_image(WORK_DIR / name, PROGRAMS, version=name, added=added)
     isolate()
     atexit.register(show_consoles_after_failure)
     prepare_site()
     create_cluster()
     gateway_keys = make_gateway_keys()
     lose_power(gateway_keys)
+    move_resolver()
     upgrade(gateway_keys)
     lose_site(gateway_keys)
     # `make_image` stands in for the build, which would download the packages at every run.

@@ -30,7 +30,7 @@ def make_image(stem, programs, version="test", added=None):
 
     Another `version` gives another image. `added` are further programs, by their paths in the image.
     """
-    packages = cached("appliance-packages", debian_packages.fetch)
+    packages = cached(f"appliance-{debian_packages.KERNEL}", debian_packages.fetch)
     programs = build_image.our_programs(Path(programs)) | (added or {})
     build_image.build(Path(stem), version, packages, programs, zstd_level=1)
     return Path(f"{stem}.img")
@@ -45,13 +45,23 @@ def configure(strongroom, image, number, *options, dhcp=False):
     return disk
 
 
+def serve_dhcp(address, *options):
+    Path("udhcpd.leases").touch()
+    lines = ["interface containers", f"start {address}", f"end {address}", "lease_file udhcpd.leases", "min_lease 10",
+             "option subnet 255.255.0.0", f"option router {GATEWAY}", *options]
+    Path("udhcpd.conf").write_text("".join(f"{it}\n" for it in lines))
+    with open("udhcpd.log", "w") as log:
+        return subprocess.Popen(["busybox", "udhcpd", "-f", "udhcpd.conf"], stdout=log, stderr=log)
+
+
 class ApplianceGuest:
     """Begins to boot `disk`. Guests that run at once differ in `number`.
 
     While it is off you may change `disk`, `options` for qemu, and `tpm_state`, which gives it another TPM.
     """
 
-    def __init__(self, disk, number=0, options=(), tpm_state="tpm"):
+    def __init__(self, disk, number=0, options=(), tpm_state="tpm", disk_devices=("virtio-blk-pci",), card="virtio-net-pci"):
+        self.disk_devices, self.card = disk_devices, card
         self.disk, self.number, self.options, self.tpm_state = Path(disk), number, options, tpm_state
         self.address = address_of(number)
         self.files = FILES / f"appliance-{number}"
@@ -78,11 +88,11 @@ class ApplianceGuest:
             "-drive", f"if=pflash,format=raw,readonly=on,file={FIRMWARE}/OVMF_CODE_4M.fd",
             "-drive", f"if=pflash,format=raw,file={self.files}/variables",
             "-drive", f"if=none,id=disk,format={'qcow2' if self.disk.suffix == '.qcow2' else 'raw'},file={self.disk}",
-            "-device", "virtio-blk-pci,drive=disk,bootindex=0",
+            *(word for it in self.disk_devices[:-1] for word in ["-device", it]), "-device", f"{self.disk_devices[-1]},drive=disk,bootindex=0",
             "-chardev", f"socket,id=t,path={tpm_socket}", "-tpmdev", "emulator,id=tpm,chardev=t", "-device", "tpm-tis,tpmdev=tpm",
             "-netdev", f"tap,id=net,ifname=tap{self.number},script=no,downscript=no",
             # A card's own driver would be measured into PCR 2, which the owner refuses.
-            "-device", f"virtio-net-pci,netdev=net,romfile=,mac=52:54:00:00:00:{self.number:02}",
+            "-device", f"{self.card},netdev=net,romfile=,mac=52:54:00:00:00:{self.number:02}",
         ], stdin=subprocess.DEVNULL, start_new_session=True)
 
     def console(self):

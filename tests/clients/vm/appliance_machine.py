@@ -2,11 +2,10 @@
 
 import filecmp
 import os
-import subprocess
 from pathlib import Path
 
-from appliance_guest import ApplianceGuest, configure, make_image
-from containers.runner import GATEWAY, isolate
+from appliance_guest import ApplianceGuest, configure, make_image, serve_dhcp
+from containers.runner import isolate
 from guest import address_of, progress
 from harness import finish, wait_for
 
@@ -25,21 +24,6 @@ def write(disk, offset, data):
     with open(disk, "r+b") as file:
         file.seek(offset)
         file.write(data)
-
-
-def serve_dhcp(address):
-    Path("udhcpd.leases").touch()
-    Path("udhcpd.conf").write_text(f"""interface containers
-        start {address}
-        end {address}
-        lease_file udhcpd.leases
-        min_lease 10
-        option lease 10
-        option subnet 255.255.0.0
-        option router {GATEWAY}
-        """)
-    with open("udhcpd.log", "w") as log:
-        return subprocess.Popen(["busybox", "udhcpd", "-f", "udhcpd.conf"], stdout=log, stderr=log)
 
 
 def acknowledgements():
@@ -74,7 +58,7 @@ progress("stays shut with a damaged seal")
 
 # The same disk, with the configuration of one that has neither address nor token.
 write(guest.disk, 0, head(configure(STRONGROOM, "appliance.img", 1, dhcp=True))[:4 << 20])
-dhcp = serve_dhcp(address_of(0))
+dhcp = serve_dhcp(address_of(0), "option lease 10")
 guest.tpm_state = "other"
 guest.power_on()
 assert guest.wait_for_server() == "new" and guest.machine_hash() != machine

@@ -89,7 +89,17 @@ fn appliance_gives_no_key_to_another_machine_image_or_volume() {
 #[test]
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn appliances_survive_power_cut_upgrade_and_site_loss() {
-    with_appliance("appliance_cluster").env("S3", moto_server()).passes();
+    let Some(old) = released_program("0.5.0") else { return };
+    with_appliance("appliance_cluster")
+        .env("S3", moto_server())
+        .env("RELEASED_PROGRAM", old)
+        .passes();
+}
+
+#[test]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+fn appliance_signs_with_each_emulated_disk_and_card() {
+    with_appliance("appliance_devices").env("S3", moto_server()).passes();
 }
 
 #[test]

@@ -91,6 +91,11 @@ pub(super) const LONG_FORMS: &[Package] = &[
     ("ceph-osd", "the same"),
     ("wine", "programs for Windows"),
     ("wine64", "the same"),
+    ("virtinst", "the appliance's recipe for libvirt"),
+    ("libvirt-daemon", "the same"),
+    ("libvirt-daemon-driver-qemu", "the same"),
+    ("libvirt-clients", "the same"),
+    ("swtpm-tools", "the same"),
     // Not qemu-user-static, which registers itself with the machine's kernel.
     ("qemu-user", "programs for arm64"),
 ];

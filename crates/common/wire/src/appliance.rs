@@ -5,6 +5,10 @@ use prost::Message;
 
 use crate::admin::StatusReply;
 
+/// One of [`StatusReply::appliance_obstacles`]. An HSM also reports it before the first appliance, for dry runs.
+pub const SECURITY_DOMAIN_OBSTACLE: &str = "the key holders of the security domain can open every backup: have an admin run \
+    `cloudhsm-cli cluster security-domain delete`";
+
 /// What the owner has verified and decided about appliances.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ApplianceRules {

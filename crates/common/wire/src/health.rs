@@ -192,6 +192,10 @@ pub enum ProblemKind {
     LimitNear = 75,
     /// Members have different states after the same log entry.
     ReplicaMismatch = 76,
+    /// An appliance's image has old packages.
+    ImageOld = 77,
+    /// An appliance has no time server, or none that answers.
+    NoTimeServer = 78,
 }
 
 impl Problem {
@@ -345,6 +349,8 @@ impl ProblemKind {
             Self::SigningKeyReplaced => "signing-key-replaced",
             Self::LimitNear => "limit-near",
             Self::ReplicaMismatch => "replica-mismatch",
+            Self::ImageOld => "image-old",
+            Self::NoTimeServer => "no-time-server",
             Self::NameUnresolved => "name-unresolved",
             Self::EarlierAccess => "earlier-access",
             Self::MemberListOutdated => "member-list-outdated",

@@ -88,17 +88,20 @@ impl SecretRotator {
             return Ok(false);
         }
         let generation = state.generation();
+        let reason = if state.distrusts_unsigned_key() {
+            RotationReason::Planted { generation }
+        } else if generation > present.generation() {
+            RotationReason::Exposed { generation }
+        } else {
+            RotationReason::Routine
+        };
         // The HSMs that hold secrets, with their sealing keys.
         let holders = state.members().filter(|member| !member.witness);
         let holders: Vec<_> =
             holders.map(|member| (member.node, member.sealing_key.clone())).collect();
         drop(state);
 
-        let next = present.next(if generation > present.generation() {
-            RotationReason::Exposed { generation }
-        } else {
-            RotationReason::Routine
-        })?;
+        let next = present.next(reason)?;
         let (epoch, plaintext) = (next.epoch(), next.to_bytes());
         let sealed = holders.iter().map(|(node, key)| {
             let copy = seal_to(key, ROTATION, &epoch.to_be_bytes(), plaintext.as_bytes())?;
@@ -315,6 +318,16 @@ mod tests {
         take(&cluster, &hsms[0], 1);
         assert_eq!(hsms[0].cluster().unwrap().generation(), 2);
         assert!(!rotator.rotate_if_due().unwrap());
+    }
+
+    #[test]
+    fn planted_cluster_keys_are_replaced() {
+        let exposed = |generation| RotationReason::Exposed { generation };
+        let planted =
+            ClusterSecrets::generate().unwrap().next(exposed(2)).unwrap().next(exposed(3)).unwrap();
+        let next = planted.next(RotationReason::Planted { generation: 2 }).unwrap();
+        assert_eq!((next.generation(), next.cluster_key(1)), (2, planted.cluster_key(1)));
+        assert_ne!(next.cluster_key(2), planted.cluster_key(2));
     }
 
     #[test]

@@ -32,6 +32,11 @@ pub enum RotationReason {
         /// The new key's generation, above the present one.
         generation: u64,
     },
+    /// The same, and a non-member may also have chosen the keys from this generation on. They are dropped.
+    Planted {
+        /// The new key's generation.
+        generation: u64,
+    },
 }
 
 /// A cluster's secrets at one epoch. A new epoch is a new value; a clone shares the keys.
@@ -113,12 +118,13 @@ impl ClusterSecrets {
             (self.ticket.with_epoch(epoch)?, self.cluster_keys.clone());
         let ticket = match rotation {
             RotationReason::Routine => ticket,
-            RotationReason::Exposed { generation } => {
-                if generation <= self.generation() {
-                    return Err(Error::Bug(
-                        "the new key generation is not higher than the current one",
-                    ));
-                }
+            RotationReason::Exposed { generation } if generation <= self.generation() => {
+                return Err(Error::Bug(
+                    "the new key generation is not higher than the current one",
+                ));
+            }
+            RotationReason::Exposed { generation } | RotationReason::Planted { generation } => {
+                cluster_keys.retain(|key| key.generation < generation);
                 cluster_keys.push(ClusterKey::generate(generation)?);
                 ticket.since_epoch(epoch)
             }

@@ -7,7 +7,7 @@
 //! | a new member or witness | needs the owner's record, an approved image and the kit's endorsement, under any join policy |
 //! | a security domain, or a region's backup key | can't exist |
 //! | the masking key, which clones and former members have | opens no replicated key, rescued key or new backup |
-//! | the cluster's key, which former members and key holders have | was replaced when the last of them went |
+//! | the cluster's key, which former members and key holders have | was replaced when the last of them went, and again when the owner required appliances |
 //! | a restore | voids all records; the cluster neither grows nor makes a backup until the owner decides |
 //!
 //! A recovery only removes members, and the kit has signed the key that backups are sealed to. So recovery keys and the
@@ -17,7 +17,7 @@
 mod tests;
 
 use prost::Message as _;
-use strongroom_wire::appliance::{ApplianceRules, ApplianceStanding};
+use strongroom_wire::appliance::{ApplianceRules, ApplianceStanding, SECURITY_DOMAIN_OBSTACLE};
 use strongroom_wire::ownership::Ownership;
 
 use crate::level::HAS_APPLIANCE_RULES;
@@ -63,11 +63,7 @@ impl State {
             .map(|id| format!("{id} is not a verified appliance: replace it with one"))
             .collect();
         if self.security_domain().is_some() {
-            found.push(
-                "the key holders of the security domain can open every backup: have an admin run `cloudhsm-cli cluster \
-                 security-domain delete`"
-                    .to_owned(),
-            );
+            found.push(SECURITY_DOMAIN_OBSTACLE.to_owned());
         }
         if self.rotation_due() {
             found.push("the cluster is still replacing its secrets: wait a moment".to_owned());
@@ -75,6 +71,25 @@ impl State {
             found.push("the cluster's new key is not signed: run `strongroom renew`".to_owned());
         }
         found
+    }
+
+    /// Whether the next rotation must make a new cluster key even if the secrets have one for this generation: root on a
+    /// former member may have put that there.
+    #[must_use]
+    pub fn distrusts_unsigned_key(&self) -> bool {
+        self.rotation_due()
+            && self.certified_generation() != self.generation()
+            && self.appliance_standing().is_some_and(|it| it.ordinary.is_empty())
+    }
+
+    /// Whether the owner must not sign the newest cluster key in the secrets of this epoch: it is distrusted, or they are
+    /// from before the rotation that replaced it.
+    #[must_use]
+    pub fn newest_key_may_be_planted(&self, secrets_epoch: u64) -> bool {
+        self.distrusts_unsigned_key()
+            || (secrets_epoch < self.secrets_epoch()
+                && self.certified_generation() != self.generation()
+                && self.appliance_rules().is_some())
     }
 
     /// Checks that keys and users may be replicated to or from a clone.

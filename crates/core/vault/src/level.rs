@@ -101,6 +101,8 @@ pub const SHARES_LIMITS: u32 = 5;
 pub const ADOPTS_LOGINS_ONCE: u32 = 5;
 /// A login can be a remembered one, which expires. A user can be created with a login key in place of a password.
 pub const HAS_REMEMBERED_LOGINS: u32 = 5;
+/// The cluster gets a new key when its owner requires appliances after a move.
+pub const RENEWS_KEY_AFTER_MOVE: u32 = 5;
 
 impl State {
     /// The log's level. It never falls.

@@ -1,23 +1,23 @@
 //! Sets the clock by SNTP, from the servers that the owner has named. Nothing waits for it.
 
-use std::fs::File;
-use std::io::{ErrorKind, Read as _};
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::{Duration, Instant, SystemTime};
 
 use rsntp::{Config, LeapIndicator, SntpClient};
-use rustix::fs::{Mode, OFlags};
 use rustix::time::{ClockId, Timespec, clock_settime};
-use strongroom_protocols::appliance::layout::TIME_SERVERS_FILE;
+use strongroom_protocols::appliance::layout::{TIME_FAILURE_FILE, TIME_SERVERS_FILE};
 
+use crate::server::{read_servers_file, share_file};
 use crate::{Result, failed, log};
 
 const NTP_PORT: u16 = 123;
-const FILE_BYTES_MAX: u64 = 4096;
 const FILE_INTERVAL: Duration = Duration::from_secs(5);
 const SYNC_INTERVAL: Duration = Duration::from_secs(15 * 60);
 /// RFC 4330 forbids asking more often than every 15 s.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// The first tries of a boot may come before the network.
+const REPORTED_FAILURES: u32 = 3;
 /// The clock is stepped, also backwards, so smaller differences are left alone.
 const OFFSET_SECONDS_MIN: f64 = 0.25;
 /// SNTP is not authenticated. After the first answer of a boot, or of new servers, an answer moves the clock at most this far.
@@ -25,17 +25,18 @@ const STEP_SECONDS_MAX: f64 = 10.0;
 
 pub(crate) fn start() {
     std::thread::spawn(|| {
-        let (mut servers, mut due, mut has_failed) = (String::new(), Instant::now(), false);
+        let (mut servers, mut due, mut failures) = (String::new(), Instant::now(), 0_u32);
         let mut step_seconds_max = f64::INFINITY;
         loop {
             std::thread::sleep(FILE_INTERVAL);
-            let named = match time_servers() {
+            let named = match read_servers_file(TIME_SERVERS_FILE) {
                 Ok(named) => named,
                 Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
                 Err(_) => continue,
             };
             if named != servers {
-                (servers, due, has_failed) = (named, Instant::now(), false);
+                (servers, due, failures) = (named, Instant::now(), 0);
+                let _ = std::fs::remove_file(TIME_FAILURE_FILE);
                 // The owner may be correcting a wrong server.
                 step_seconds_max = f64::INFINITY;
             }
@@ -46,29 +47,23 @@ pub(crate) fn start() {
             let is_set = servers
                 .split_whitespace()
                 .any(|it| set_from(it, step_seconds_max).map_err(|e| problems.push(e)).is_ok());
-            if !is_set && !has_failed {
+            if !is_set && failures == 0 {
                 log::print(format_args!(
                     "cannot get the time, and will keep trying: {}",
                     problems.join("; ")
                 ));
             }
+            failures = if is_set { 0 } else { failures.saturating_add(1) };
             if is_set {
                 step_seconds_max = STEP_SECONDS_MAX;
+                let _ = std::fs::remove_file(TIME_FAILURE_FILE);
+            } else if failures >= REPORTED_FAILURES {
+                share_file(TIME_FAILURE_FILE, problems.join("; ").as_bytes())
+                    .unwrap_or_else(log::print);
             }
-            has_failed = !is_set;
             due = Instant::now() + if is_set { SYNC_INTERVAL } else { RETRY_INTERVAL };
         }
     });
-}
-
-/// The unprivileged server writes this file, so it may be a link or a pipe.
-fn time_servers() -> std::io::Result<String> {
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let mut text = String::new();
-    File::from(rustix::fs::open(TIME_SERVERS_FILE, flags, Mode::empty())?)
-        .take(FILE_BYTES_MAX)
-        .read_to_string(&mut text)?;
-    Ok(text)
 }
 
 fn set_from(server: &str, step_seconds_max: f64) -> Result {
@@ -91,7 +86,7 @@ fn set_from(server: &str, step_seconds_max: f64) -> Result {
         if offset.abs() > step_seconds_max {
             log::print(format_args!(
                 "moved the clock by only {step:+.3} s of the {offset:+.3} s to the time of {server}: if that is right, \
-                 restart the machine"
+                 restart the machine, but no other member at the same time"
             ));
         } else {
             log::print(format_args!("moved the clock by {step:+.3} s, to the time of {server}"));

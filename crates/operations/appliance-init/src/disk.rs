@@ -37,7 +37,7 @@ impl BootDisk {
                 }
                 _ if Instant::now() > deadline => {
                     return Err(
-                        "no disk has an appliance's configuration: attach it as virtio or NVMe"
+                        "no disk has an appliance's configuration: attach it as virtio, NVMe, SATA, or the SCSI of VMware or Hyper-V"
                             .to_owned(),
                     );
                 }

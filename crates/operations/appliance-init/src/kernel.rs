@@ -2,20 +2,17 @@
 //!
 //! The kernel's command line, in deploy/appliance/build_image.py, has already set lockdown and turned the keyboard off.
 
-use std::fs::{self, File};
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use nix::mount::MsFlags;
-use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, setrlimit};
-use rustix::system::{RebootCommand, finit_module, reboot};
+use rustix::system::{RebootCommand, reboot};
 use rustix::termios::{self, ControlModes, InputModes, LocalModes, OptionalActions};
 use strongroom_protocols::appliance::layout::RUNTIME_DIR;
 
-use crate::{Result, failed};
+use crate::{Result, failed, modules};
 
-/// Their names give the order of loading.
-const MODULES_DIR: &str = "/usr/lib/modules";
 const OPEN_FILES_MAX: u64 = 65_536;
 /// nix has no name for it.
 const MS_NOSYMFOLLOW: MsFlags = MsFlags::from_bits_retain(0x100);
@@ -45,7 +42,7 @@ pub(crate) fn start() -> Result {
     mount("sysfs", "/sys", "sysfs", "")?;
     mount("tmpfs", "/run", "tmpfs", "mode=755,size=16m")?;
     fs::create_dir(RUNTIME_DIR).map_err(failed(RUNTIME_DIR))?;
-    load_modules()?;
+    modules::load()?;
     for (name, value) in RESTRICTIONS {
         fs::write(format!("/proc/sys/{name}"), value)
             .map_err(failed(format!("cannot set {name}")))?;
@@ -71,7 +68,7 @@ pub(crate) fn unmount(target: &str) -> Result {
 }
 
 /// The sorted paths in a directory; none if it can't be read.
-pub(crate) fn entries(directory: &str) -> Vec<PathBuf> {
+pub(crate) fn entries(directory: impl AsRef<Path>) -> Vec<PathBuf> {
     let mut paths: Vec<_> =
         fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path()).collect();
     paths.sort();
@@ -88,18 +85,6 @@ fn ignore_console_input() {
         modes.control_modes.remove(ControlModes::CREAD);
         let _ = termios::tcsetattr(&console, OptionalActions::Now, &modes);
     }
-}
-
-fn load_modules() -> Result {
-    for path in entries(MODULES_DIR) {
-        let module = File::open(&path).map_err(failed(path.display()))?;
-        match finit_module(&module, c"", 0) {
-            // The processor lacks the instructions of an accelerated cipher.
-            Ok(()) | Err(Errno::NODEV) => {}
-            Err(error) => return Err(format!("cannot load {}: {error}", path.display())),
-        }
-    }
-    Ok(())
 }
 
 /// All children inherit these.

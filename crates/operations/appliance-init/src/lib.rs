@@ -14,6 +14,7 @@ mod disk_watch;
 pub mod fuzzing;
 mod kernel;
 mod log;
+mod modules;
 mod network;
 mod power;
 mod server;
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 use strongroom_files::hex;
 use strongroom_protocols::appliance::layout::{ApplianceConfiguration, TOKEN_FILE};
+use strongroom_protocols::appliance::system::{describe_system, running_system};
 use zeroize::Zeroizing;
 
 use self::console::ServerConsole;
@@ -56,7 +58,9 @@ pub fn run() -> ! {
 
 fn serve(button: &PowerButton) -> Result {
     log::start_copying();
-    log::print(format_args!("Strongroom appliance {}", env!("CARGO_PKG_VERSION")));
+    let system = running_system().map(|it| format!(", {}", describe_system(&it)));
+    let version = env!("CARGO_PKG_VERSION");
+    log::print(format_args!("Strongroom appliance {version}{}", system.unwrap_or_default()));
     let disk = BootDisk::find();
     let configuration = disk.as_ref().map_err(String::clone).and_then(BootDisk::configuration);
     let configuration = configuration.unwrap_or_else(|problem| {

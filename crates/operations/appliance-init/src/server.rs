@@ -1,18 +1,20 @@
 //! Runs `strongroom server` once, as an unprivileged user.
 
 use std::fs::{self, File};
-use std::io::{self, PipeWriter, Write as _};
+use std::io::{self, PipeWriter, Read as _, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, chown, fchown};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::fs::OFlags;
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, kill_process, kill_process_group, wait,
 };
 use strongroom_description::seal::tpm::DEFAULT_DEVICE;
-use strongroom_protocols::appliance::layout::{SERVER_DIR, TOKEN_FILE};
+use strongroom_protocols::appliance::layout::{ENVIRONMENT_FILE, SERVER_DIR, TOKEN_FILE};
+use strongroom_protocols::appliance::server_settings::allowed_variables;
 use strongroom_protocols::server::AUDIT_BYTES_MAX_DEFAULT;
 
 use crate::console::ServerConsole;
@@ -107,6 +109,17 @@ pub(crate) fn share_file(path: &str, contents: &[u8]) -> Result {
     write().map_err(failed(path))
 }
 
+/// Reads a file that the unprivileged server writes, and that may so be a link or a pipe.
+pub(crate) fn read_servers_file(path: &str) -> io::Result<String> {
+    const BYTES_MAX: u64 = 4096;
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let mut text = String::new();
+    File::from(rustix::fs::open(path, flags, rustix::fs::Mode::empty())?)
+        .take(BYTES_MAX)
+        .read_to_string(&mut text)?;
+    Ok(text)
+}
+
 /// Makes the server's directory on a new file system.
 pub(crate) fn make_directory() -> Result {
     rustix::fs::mkdir(SERVER_DIR, rustix::fs::Mode::RWXU).map_err(failed(SERVER_DIR))?;
@@ -129,6 +142,7 @@ fn spawn(mode: ServerMode, output: PipeWriter) -> io::Result<Pid> {
     command.args(["server", "--dir", SERVER_DIR, "--seal", "tpm", "--token-file", TOKEN_FILE]);
     command.args(["--appliance", mode]);
     command.env_clear().env("PATH", "/usr/bin").env("HOME", SERVER_DIR);
+    command.envs(allowed_variables(&read_servers_file(ENVIRONMENT_FILE).unwrap_or_default()));
     command.env("STRONGROOM_AUDIT_BYTES_MAX", audit_bytes_max()?.to_string());
     command.uid(SERVER_ID).gid(SERVER_ID).stdin(Stdio::null());
     command.stdout(output.try_clone()?).stderr(output);

@@ -17,7 +17,7 @@ use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS};
 
 pub use self::gateway_kind::GatewayKind;
 pub use self::seal::SealSetting;
-pub use self::server_info::{ApplianceIdentity, GatewayInfo, ServerInfo};
+pub use self::server_info::{ApplianceIdentity, ApplianceSystem, GatewayInfo, ServerInfo};
 pub use self::server_location::ServerLocation;
 
 /// The length of [`ClusterDescription::departed`].

@@ -37,6 +37,21 @@ pub struct ServerInfo {
     /// An appliance's summary of its stored settings.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
+    /// What an appliance runs. Version 0.5.0 does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub system: Option<ApplianceSystem>,
+    /// Why none of an appliance's time servers answers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_failure: Option<String>,
+}
+
+/// The system in an appliance's image.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ApplianceSystem {
+    /// The kernel's release.
+    pub kernel: String,
+    /// When Debian made the newest of its packages, in seconds since 1970.
+    pub packages_time: Option<u64>,
 }
 
 impl ServerInfo {

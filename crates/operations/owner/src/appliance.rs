@@ -8,6 +8,7 @@ use strongroom_description::{ApplianceIdentity, ServerLocation};
 use strongroom_files::escape;
 use strongroom_planner::{ApplianceRequest, Observation, StepEffect, Target};
 use strongroom_protocols::appliance::messages::{MachineHash, qualifying_data};
+use strongroom_protocols::appliance::server_settings::{ADVERTISE, SettingValues};
 use strongroom_protocols::appliance::settings::{ApplianceSettings, AwsAccessKey};
 use strongroom_protocols::server::{ServerReply, ServerRequest, UNCLAIMED_APPLIANCE};
 use strongroom_provisioner::directory::OwnerDir;
@@ -44,6 +45,8 @@ pub struct SettingsChanges {
     pub ca_certificates: Option<String>,
     pub time_servers: Option<Vec<String>>,
     pub zone: Option<String>,
+    /// An empty value asks for the default.
+    pub server: SettingValues,
 }
 
 impl ApplianceOptions {
@@ -109,13 +112,19 @@ impl ApplianceOptions {
         });
         // Other settings must not take the place of a member's because that has failed to answer.
         let mut inherited = Ok(ApplianceSettings::default());
-        for server in members.into_iter().filter_map(|hsm| ServerClient::of(dir, hsm)) {
-            inherited = read_settings(&server);
+        let servers = members.into_iter().filter_map(|hsm| ServerClient::of(dir, hsm));
+        let mut answers = servers.map(|server| read_settings(&server));
+        for answer in answers.by_ref() {
+            inherited = answer;
             if inherited.is_ok() {
                 break;
             }
         }
-        self.changes.apply(ApplianceSettings { zone: String::new(), ..inherited? })
+        let mut inherited = inherited?;
+        // An appliance of 0.5.0 has no server's settings, but an upgraded member may.
+        inherited.server = inherited.server.or_else(|| answers.find_map(|it| it.ok()?.server));
+        inherited.server.get_or_insert_default().remove(ADVERTISE);
+        self.changes.apply(ApplianceSettings { zone: String::new(), ..inherited })
     }
 
     /// Without --zone, a new appliance takes the zone of the member that it replaces.
@@ -149,7 +158,16 @@ impl SettingsChanges {
 
     /// Returns the changed settings, if an appliance can use them.
     fn apply(&self, old: ApplianceSettings) -> Result<ApplianceSettings> {
+        let mut server = old.server;
+        match &mut server {
+            Some(values) => {
+                values.extend(self.server.clone());
+                values.retain(|_, value| !value.is_empty());
+            }
+            None => refuse_unknown_settings(&self.server)?,
+        }
         let settings = ApplianceSettings {
+            server,
             backup_to: self.backup_to.clone().unwrap_or(old.backup_to),
             access_key: self.access_key.clone().unwrap_or(old.access_key),
             region: self.region.clone().unwrap_or(old.region),
@@ -159,8 +177,11 @@ impl SettingsChanges {
             zone: self.zone.clone().unwrap_or(old.zone),
         };
         settings.check().map_err(|problem| usage!("{problem}"))?;
-        Storage::open_bucket(&settings.backup_to, &|name| settings.aws_variable(name))
-            .map_err(|problem| usage!("{problem}"))?;
+        let audit_to = settings.server.as_ref().and_then(|it| it.get("audit-to"));
+        for bucket in audit_to.into_iter().chain([&settings.backup_to]) {
+            Storage::open_bucket(bucket, &|name| settings.aws_variable(name))
+                .map_err(|problem| usage!("{problem}"))?;
+        }
         Ok(settings)
     }
 
@@ -192,6 +213,16 @@ impl SettingsChanges {
     }
 }
 
+/// An appliance of version 0.5.0 would ignore them.
+fn refuse_unknown_settings(given: &SettingValues) -> Result {
+    match given.iter().find(|(_, value)| !value.is_empty()) {
+        Some((name, _)) => bail!(
+            "an appliance of version 0.5.0 has no --{name}: give that to `strongroom replace` with a newer image"
+        ),
+        None => Ok(()),
+    }
+}
+
 fn report_settings(server: &ServerClient<'_>, settings: &ApplianceSettings, progress: &Progress) {
     let ApplianceSettings { backup_to, access_key, region, endpoint, time_servers, zone, .. } =
         settings;
@@ -208,6 +239,7 @@ fn report_settings(server: &ServerClient<'_>, settings: &ApplianceSettings, prog
             "has-s3-ca-file": has_ca_file,
             "time-servers": time_servers,
             "zone": given(zone),
+            "server-options": settings.server.clone().unwrap_or_default(),
         }),
     );
     let parts = [
@@ -220,7 +252,8 @@ fn report_settings(server: &ServerClient<'_>, settings: &ApplianceSettings, prog
         ("zone", given(zone)),
     ];
     let parts = parts.into_iter().filter_map(|(name, it)| Some(format!("{name} {}", it?)));
-    let parts = parts.collect::<Vec<_>>().join(", ");
+    let others = settings.server.iter().flatten().map(|(name, value)| format!("--{name} {value}"));
+    let parts = parts.chain(others).collect::<Vec<_>>().join(", ");
     progress.step(format_args!("{}: {}", server.location(), escape::line(&parts)));
 }
 

@@ -106,7 +106,7 @@ fn open_unclaimed(owner_dir: &OwnerDir, location: &ServerLocation) -> Result<Ser
     if let ServerIdentity::Claimed(hsm_id) = &connection.identity {
         bail!(
             "{location} already runs {hsm_id} under this recovery kit. If nobody needs its keys, stop the server and \
-             empty its --dir"
+             empty its --dir, or give an appliance a new disk"
         );
     }
     Ok(connection)

@@ -11,6 +11,7 @@ use strongroom_planner::{
     ClaimedServer, DirectoryState, HsmReport, Observation, ObservedServer, ServerState,
     UnavailableReason,
 };
+use strongroom_protocols::server::UNCLAIMED_APPLIANCE;
 use strongroom_protocols::server::{ServerRequest, server_fingerprint};
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::directory::OwnerDir;
@@ -81,6 +82,7 @@ fn ask(
     let ServerIdentity::Claimed(hsm_id) = connection.identity.clone() else {
         return Ok(ServerState::Empty {
             address,
+            is_appliance: connection.certificate.has_common_name(UNCLAIMED_APPLIANCE),
             new_hsm_id: server_fingerprint(&connection.certificate),
         });
     };

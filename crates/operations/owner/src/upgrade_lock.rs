@@ -31,7 +31,7 @@ pub(crate) struct UpgradeLock {
 impl UpgradeLock {
     /// Takes the locks that it lacks, and keeps the others from timing out.
     pub(crate) fn take(&mut self, cluster_dir: &ClusterDir, hsms: &[HsmDescription]) -> Result {
-        self.held.retain(|_, stream| stream.write_all(b"\n").and_then(|()| stream.flush()).is_ok());
+        self.keep_alive();
         let timeout = if self.held.is_empty() { Duration::ZERO } else { RETAKE_TIMEOUT };
         let deadline = Instant::now() + timeout;
         let mut missing: Vec<_> =
@@ -58,6 +58,11 @@ impl UpgradeLock {
             }
         }
         Ok(())
+    }
+
+    /// A server closes an idle connection, and frees its lock.
+    pub(crate) fn keep_alive(&mut self) {
+        self.held.retain(|_, stream| stream.write_all(b"\n").and_then(|()| stream.flush()).is_ok());
     }
 
     /// Forgets the lock of a server that has restarted.

@@ -19,6 +19,7 @@ use strongroom_wire::message::ClusterPhase;
 
 use crate::planner::{Need, Planner};
 use crate::refusal::refuse;
+use crate::upgrade::works_without;
 use crate::{
     ClaimedServer, ClusterRequest, Command, Condition, MemberStep, Observation, ServerState, Step,
     Target,
@@ -44,6 +45,8 @@ pub enum ApplianceStep {
     Attest(ServerLocation),
     /// As [`Step::Claim`], after a second attestation. It waits for the server's restart.
     Claim { target: Target, image: String },
+    /// Keep other commands from restarting these servers.
+    Lock(Vec<Target>),
     /// Wait while an erased appliance makes its new volume.
     AwaitEmpty(ServerLocation),
     /// Sign these rules in place of the observed ones.
@@ -61,6 +64,7 @@ impl fmt::Display for ApplianceStep {
         match self {
             Self::Attest(location) => write!(f, "check the token, machine and image of {location}"),
             Self::Claim { target, .. } => write!(f, "claim the appliance {target}"),
+            Self::Lock(_) => write!(f, "keep other commands from restarting the appliances"),
             Self::AwaitEmpty(location) => write!(f, "wait until {location} has a new volume"),
             Self::SetRules(rules) if rules.is_required => {
                 write!(f, "admit appliances only, and record {} of them", rules.members.len())
@@ -186,11 +190,10 @@ impl Planner<'_> {
                 ),
                 (Some(wanted), Some(found)) if found.image != wanted.image => refuse!(
                     InvalidRequest,
-                    "{location} runs the image {}, and --appliance names {}. To upgrade it, boot its machine from a new \
-                     disk with that image, and run {}",
+                    "{location} runs the image {}, and --appliance names {}. {}",
                     found.image,
                     wanted.image,
-                    cure!(self, "replace {} --appliance IMAGE --machine HASH", location)
+                    self.upgrade_advice(location, &server.hsm_id)
                 ),
                 (Some(wanted), Some(found)) if !wanted.machines.contains(&found.machine) => {
                     refuse!(
@@ -203,6 +206,39 @@ impl Planner<'_> {
             }
         }
         self.check_unnamed_servers()
+    }
+
+    /// It advises to stop a machine only if the cluster works without it.
+    fn upgrade_advice(&self, location: &ServerLocation, hsm_id: &str) -> String {
+        if self.initial().leader().is_some_and(|it| works_without(&it.status, hsm_id)) {
+            return format!(
+                "To upgrade it, boot its machine from a new disk with that image, and run {}. Keep the old disk and TPM until \
+                 that has succeeded",
+                cure!(self, "replace {} --appliance IMAGE --machine HASH", location)
+            );
+        }
+        format!(
+            "Keep it running: without it the cluster has no majority. To upgrade it, boot another machine with that image, and \
+             run {}",
+            cure!(self, "replace {} NEW --appliance IMAGE --machine HASH", location)
+        )
+    }
+
+    /// Before a change of the members: `appliance set` must not restart one meanwhile. A member that is forced out is not
+    /// asked, because it could refuse.
+    pub(crate) fn lock_appliances(&self, forced_out: Option<&str>) -> Need {
+        let initial = self.initial();
+        let forced_out = forced_out.and_then(|name| initial.description().find_hsm(name));
+        let responds = |hsm: &&HsmDescription| {
+            initial.server_of(hsm).is_some_and(|it| it.appliance.is_some())
+                && hsm.leaving.as_ref().is_none_or(|it| !it.distrusted)
+                && forced_out.is_none_or(|it| it.hsm_id != hsm.hsm_id)
+        };
+        let targets = Target::all(initial.description().hsms.iter().filter(responds));
+        if targets.is_empty() {
+            return Ok(());
+        }
+        self.once(Step::Appliance(ApplianceStep::Lock(targets))).map(drop)
     }
 
     /// A repeated `init` or `restore` goes on with all of the directory's servers, also those that it does not name.
@@ -273,6 +309,14 @@ impl Planner<'_> {
         let location = location.clone();
         if self.request.appliances.is_none() {
             self.check_takes_ordinary(&location)?;
+            if let Some(ServerState::Empty { is_appliance: true, .. }) =
+                self.state.server(&location)
+            {
+                refuse!(
+                    InvalidRequest,
+                    "{location} is an appliance: add --appliance IMAGE, and --machine with the hash on its console"
+                );
+            }
             return self.once(Step::VerifyToken { location, confirms }).map(drop);
         }
         if !self.state.has_only_appliances() {

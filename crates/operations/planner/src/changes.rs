@@ -14,6 +14,7 @@ use crate::{Condition, ServerState, Step, Target, impairment, mismatches, record
 impl Planner<'_> {
     pub(crate) fn add(&self, locations: &[ServerLocation]) -> Need {
         check_locations(locations)?;
+        self.lock_appliances(None)?;
         self.observe(locations)?;
         let record = records::of_add(locations);
         for location in locations {
@@ -45,6 +46,7 @@ impl Planner<'_> {
     }
 
     pub(crate) fn replace(&self, name: &str, new: Option<&ServerLocation>, force: bool) -> Need {
+        self.lock_appliances(force.then_some(name))?;
         let found = self.initial().description().find_hsm(name);
         let Some((old, new)) = found.and_then(|old| Some((old, new.or(old.location())?))) else {
             return self.finish_replacement(name, new, force);
@@ -203,7 +205,7 @@ impl Planner<'_> {
     }
 
     fn report_not_erased(&self, name: &str) -> Need {
-        let cure = "If nobody needs them, stop the server and empty its --dir";
+        let cure = "If nobody needs them, stop the server and empty its --dir, or give an appliance a new disk";
         self.report(
             "not erased",
             format_args!("! {name} is not erased, and may have old keys. {cure}"),
@@ -256,6 +258,7 @@ impl Planner<'_> {
 
     /// Other HSMs that are down or yet to join stay so, and are only reported.
     pub(crate) fn leave(&self, name: &str, force: bool) -> Need {
+        self.lock_appliances(force.then_some(name))?;
         let initial = self.initial().description();
         let is_named = |record: &_| {
             records::adds(

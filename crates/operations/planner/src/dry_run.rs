@@ -6,7 +6,9 @@ use strongroom_description::{
     ApplianceIdentity, ClusterDescription, HsmDescription, ServerInfo, ServerLocation,
 };
 use strongroom_vault::LEVEL;
+use strongroom_vault::level::RENEWS_KEY_AFTER_MOVE;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::appliance::SECURITY_DOMAIN_OBSTACLE;
 use strongroom_wire::message::{ClusterPhase, MemberRole};
 use strongroom_wire::ownership::{FormerIdentity, KitRotation};
 
@@ -194,8 +196,13 @@ fn predict_for_appliances(state: &mut Observation, step: &ApplianceStep) {
             claim(state, target, Some(identity))
         }
         ApplianceStep::SetRules(rules) => for_members(state, |it| {
+            let ends_move = rules.is_required
+                && it.status.appliance_rules().is_some_and(|old| !old.is_required);
+            if ends_move && it.status.level >= RENEWS_KEY_AFTER_MOVE {
+                begin_generation(it);
+            }
             it.status.ownership.get_or_insert_default().appliances = Some((**rules).clone());
-            it.status.appliance_obstacles.clear();
+            it.status.appliance_obstacles.retain(|it| it == SECURITY_DOMAIN_OBSTACLE);
         }),
         ApplianceStep::StoreSettings(target) | ApplianceStep::Restart(target) => {
             if let Some(server) = claimed(state, target) {
@@ -203,6 +210,7 @@ fn predict_for_appliances(state: &mut Observation, step: &ApplianceStep) {
             }
         }
         ApplianceStep::Attest(_)
+        | ApplianceStep::Lock(_)
         | ApplianceStep::AwaitEmpty(_)
         | ApplianceStep::CompareSettings(_) => {}
     }
@@ -253,10 +261,14 @@ fn claim(state: &mut Observation, target: &Target, appliance: Option<ApplianceId
 }
 
 fn erase(state: &mut Observation, target: &Target) {
-    let Some(address) = claimed(state, target).map(|it| it.address) else { return };
+    let found = claimed(state, target).map(|it| (it.address, it.appliance.is_some()));
+    let Some((address, is_appliance)) = found else { return };
     if let Some(server) = server_state(state, target) {
-        *server =
-            ServerState::Empty { address, new_hsm_id: format!("{}-successor", target.hsm_id) };
+        *server = ServerState::Empty {
+            address,
+            is_appliance,
+            new_hsm_id: format!("{}-successor", target.hsm_id),
+        };
     }
 }
 
@@ -325,7 +337,7 @@ fn remove(state: &mut Observation, target: &MemberTarget) {
         let is_last_ordinary =
             it.status.appliance_standing().is_some_and(|it| it.ordinary == [&*target.hsm_id]);
         if is_last_ordinary {
-            it.status.appliance_obstacles.clear();
+            it.status.appliance_obstacles.retain(|it| it == SECURITY_DOMAIN_OBSTACLE);
         }
         let members = &mut it.status.members;
         let count = members.len();

@@ -46,7 +46,7 @@ impl Planner<'_> {
             ServerState::Unreachable(problem) | ServerState::Refusing(_, problem) => {
                 refuse!(ServerUnavailable, "{problem}")
             }
-            ServerState::Empty { address, new_hsm_id } => (new_hsm_id, *address, None),
+            ServerState::Empty { address, new_hsm_id, .. } => (new_hsm_id, *address, None),
             ServerState::Claimed(server) => (&server.hsm_id, server.address, Some(&**server)),
         };
         let target = Target::at(hsm_id, location);

@@ -75,6 +75,8 @@ pub enum ServerState {
     Empty {
         /// The address that has answered.
         address: IpAddr,
+        /// Whether it says that it is an appliance.
+        is_appliance: bool,
         /// The id for an HSM on it. Within one command, it is the same for the same machine.
         new_hsm_id: String,
     },

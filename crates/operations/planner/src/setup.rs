@@ -224,7 +224,7 @@ impl Planner<'_> {
                 ServerState::Unreachable(problem) | ServerState::Refusing(_, problem) => {
                     refuse!(ServerUnavailable, "{problem}")
                 }
-                ServerState::Empty { address, new_hsm_id } => {
+                ServerState::Empty { address, new_hsm_id, .. } => {
                     self.verify_server(location, setup.confirms_servers)?;
                     (new_hsm_id, *address)
                 }
@@ -239,7 +239,7 @@ impl Planner<'_> {
                 ServerState::Claimed(server) => refuse!(
                     ServerInUse,
                     "{location} already runs {} under this recovery kit. If a restore was interrupted there, {} finishes \
-                     it. If nobody needs its keys, stop the server and empty its --dir",
+                     it. If nobody needs its keys, stop the server and empty its --dir, or give an appliance a new disk",
                     server.hsm_id,
                     cure!(self, "init SERVER… --kit KIT")
                 ),

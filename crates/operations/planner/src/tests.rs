@@ -77,6 +77,7 @@ impl Model {
     fn empty() -> Self {
         let server = |(location, host): (ServerLocation, u8)| ObservedServer {
             state: ServerState::Empty {
+                is_appliance: false,
                 address: [10, 0, 0, host].into(),
                 new_hsm_id: format!("hsm-{location}"),
             },
@@ -488,8 +489,11 @@ fn cures_for_appliances_have_their_options() {
     for (name, is_appliance) in [("a", false), ("b", true)] {
         let mut model = Model { state: model.state.clone(), ..Model::empty() };
         let server = model.state.servers.iter_mut().find(|it| it.location.name == name).unwrap();
-        server.state =
-            ServerState::Empty { address: [10, 0, 0, 9].into(), new_hsm_id: String::new() };
+        server.state = ServerState::Empty {
+            is_appliance: false,
+            address: [10, 0, 0, 9].into(),
+            new_hsm_id: String::new(),
+        };
         model.run(Command::Reconcile);
         let has_cure = |it: &Step| it.to_string().contains(&format!("replace {name} --appliance"));
         assert!(model.steps.iter().any(|it| it.to_string().contains("is lost: run")));

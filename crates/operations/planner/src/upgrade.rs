@@ -216,16 +216,22 @@ impl Planner<'_> {
 
 /// The other members that do not vote now, if those that do are no majority. One or two members never are.
 fn missing_for_majority<'a>(leader: &'a StatusReply, restarted: &str) -> Vec<&'a MemberStatus> {
-    let is_voter = |member: &MemberStatus| member.role() != MemberRole::Learner;
-    let is_heard = |member: &MemberStatus| {
-        member.hsm_id == leader.hsm_id
-            || member.last_contact_ms.is_some_and(|ms| ms <= SILENCE_MS_MAX)
-    };
-    let others = leader.members.iter().filter(|member| member.hsm_id != restarted);
-    let (voting, missing): (Vec<_>, Vec<_>) =
-        others.partition(|member| is_voter(member) && is_heard(member));
-    let voters = leader.members.iter().filter(|member| is_voter(member)).count();
-    if leader.members.len() < 3 || voting.len() * 2 > voters { Vec::new() } else { missing }
+    if leader.members.len() < 3 || works_without(leader, restarted) {
+        return Vec::new();
+    }
+    leader.members.iter().filter(|it| it.hsm_id != restarted && !votes(leader, it)).collect()
+}
+
+/// Whether the other members that vote now are a majority.
+pub(crate) fn works_without(leader: &StatusReply, hsm_id: &str) -> bool {
+    let voting = leader.members.iter().filter(|it| it.hsm_id != hsm_id && votes(leader, it));
+    voting.count() * 2 > leader.members.iter().filter(|it| it.role() != MemberRole::Learner).count()
+}
+
+fn votes(leader: &StatusReply, member: &MemberStatus) -> bool {
+    let is_heard = member.hsm_id == leader.hsm_id
+        || member.last_contact_ms.is_some_and(|ms| ms <= SILENCE_MS_MAX);
+    is_heard && member.role() != MemberRole::Learner
 }
 
 #[cfg(test)]

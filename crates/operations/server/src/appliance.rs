@@ -12,9 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use strongroom_aws::storage::{Storage, StorageLocation};
 use strongroom_description::{SealSetting, ServerInfo};
-use strongroom_protocols::appliance::layout;
 use strongroom_protocols::appliance::messages::qualifying_data;
 use strongroom_protocols::appliance::settings::ApplianceSettings;
+use strongroom_protocols::appliance::system::running_system;
+use strongroom_protocols::appliance::{layout, server_settings};
 use strongroom_protocols::server::{
     ServerClaim, ServerGreeting, ServerReply, ServerRequest, read_line, write_line,
 };
@@ -32,6 +33,8 @@ const SETTINGS_FILE: &str = "appliance.json";
 const CA_FILE: &str = "s3-ca.crt";
 /// Init reads it as [`layout::TIME_SERVERS_FILE`].
 const TIME_SERVERS_FILE: &str = "time-servers";
+/// Init reads it as [`layout::ENVIRONMENT_FILE`].
+const ENVIRONMENT_FILE: &str = "environment";
 /// Init's files are shorter.
 const INIT_FILE_BYTES_MAX: u64 = 1024 * 1024;
 
@@ -185,13 +188,17 @@ impl Appliance {
     }
 
     pub(crate) fn stored_settings(&self) -> Result<ApplianceSettings> {
-        let file = self.dir.join(SETTINGS_FILE);
-        read_json(&file)?.ok_or_else(|| Error::file(&file)("the file is missing"))
+        stored_settings(&self.dir)
     }
 
     /// The settings' own file comes last, so that a repeated command still finds a difference.
     pub(crate) fn store_settings(&self, settings: &ApplianceSettings) -> Result {
         settings.check().map_err(|problem| usage!("{problem}"))?;
+        let server = settings.server.clone().or_else(|| self.stored_settings().ok()?.server);
+        let settings = &ApplianceSettings { server, ..settings.clone() };
+        let variables = settings.server.iter().flat_map(server_settings::variables);
+        let lines: String = variables.flat_map(|(name, value)| [name, "=", value, "\n"]).collect();
+        write_atomically(&self.dir.join(ENVIRONMENT_FILE), lines.as_bytes())?;
         let time_servers: String = settings.time_servers.iter().flat_map(|it| [it, "\n"]).collect();
         write_atomically(&self.dir.join(TIME_SERVERS_FILE), time_servers.as_bytes())?;
         // The running server may still need the old file.
@@ -207,6 +214,10 @@ impl Appliance {
         ServerInfo {
             has_pending_settings: Some(&stored) != self.applied.as_deref(),
             settings: stored.summary(),
+            system: running_system(),
+            time_failure: read_init_file(layout::TIME_FAILURE_FILE)
+                .ok()
+                .map(|it| String::from_utf8_lossy(&it).into_owned()),
             ..ServerInfo::default()
         }
     }
@@ -232,6 +243,18 @@ impl Appliance {
         let sealed = read_init_file(layout::SEAL_FILE)?;
         ApplianceTpm::new(&self.tpm_device).probe(&sealed).map_err(Error::Failed)
     }
+}
+
+/// What the owner of a claimed appliance has set.
+///
+/// # Errors
+/// If the file is missing or damaged.
+pub fn stored_settings(dir: &Path) -> Result<ApplianceSettings> {
+    let file = dir.join(SETTINGS_FILE);
+    let stored: ApplianceSettings =
+        read_json(&file)?.ok_or_else(|| Error::file(&file)("the file is missing"))?;
+    // So the owner can tell this version from one that lacks these settings.
+    Ok(ApplianceSettings { server: Some(stored.server.clone().unwrap_or_default()), ..stored })
 }
 
 /// Copies what init has added to its log since `last_line`. Init replaces the whole file.

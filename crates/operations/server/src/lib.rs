@@ -59,7 +59,7 @@ mod settings;
 pub mod setup;
 mod supervisor;
 
-pub use appliance::{Appliance, VolumeState};
+pub use appliance::{Appliance, VolumeState, stored_settings};
 pub use check::{check, check_seal_opens};
 #[doc(hidden)]
 pub use listener::authenticate_for_fuzzing;

@@ -94,7 +94,7 @@ pub(crate) fn handle<'a>(
                     let message = match server.settings.appliance {
                         None => "another `strongroom upgrade` is running: wait for its end",
                         Some(_) => {
-                            "another command is restarting the servers, such as `appliance set`: wait for its end"
+                            "another command is restarting the servers or changing the members, such as `appliance set`: wait for its end"
                         }
                     };
                     return Err(Error::Refusing(RefusalKind::Busy, message.into()));
@@ -270,7 +270,7 @@ fn erase<'a>(
     };
     if !force && !has_no_keys() {
         let message = format!(
-            "its HSM {} may still have keys. If nobody needs them, stop the server and empty its --dir",
+            "its HSM {} may still have keys. If nobody needs them, stop the server and empty its --dir, or give an appliance a new disk",
             hsm.hsm_id
         );
         return Err(Error::Refusing(RefusalKind::Prohibited, message));

@@ -4,9 +4,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddr
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, FromArgMatches as _};
 use serde_json::json;
 use strongroom_description::{SealSetting, ServerLocation};
+use strongroom_protocols::appliance::server_settings::{self, SettingValues};
 use strongroom_provisioner::{Error, Result};
 use strongroom_region::signals::{catch_stop_signals, exit_without_destructors};
 use strongroom_server::setup::SERVICE_DIR;
@@ -100,6 +101,9 @@ pub(crate) fn run(
     ServerArguments { command, dir, options, check, check_seal, appliance }: ServerArguments,
 ) -> Result {
     let settings = |dir, options| match appliance {
+        Some(volume @ VolumeState::Claimed) => {
+            settings(dir, with_owners_options(dir, options))?.on_appliance(volume)
+        }
         Some(volume) => settings(dir, options)?.on_appliance(volume),
         None => settings(dir, options),
     };
@@ -114,6 +118,38 @@ pub(crate) fn run(
         None => {
             strongroom_server::run(settings(&dir, options)?, catch_stop_signals()?)?;
             exit_without_destructors()
+        }
+    }
+}
+
+impl ServerOptions {
+    /// The parser of these options alone.
+    pub(super) fn parser() -> clap::Command {
+        Self::augment_args(clap::Command::new("server").no_binary_name(true))
+    }
+
+    /// The options that an appliance's owner has given as text.
+    pub(super) fn of_owner(values: &SettingValues) -> Result<Self, clap::Error> {
+        Self::from_arg_matches(
+            &Self::parser().try_get_matches_from(server_settings::arguments(values))?,
+        )
+    }
+}
+
+/// An appliance's options: init decides on the token and the seal, and the owner on the rest.
+fn with_owners_options(dir: &Path, of_init: ServerOptions) -> ServerOptions {
+    // `on_appliance` reports a missing file.
+    let values = strongroom_server::stored_settings(dir).ok().and_then(|it| it.server);
+    let values = values.unwrap_or_default();
+    match ServerOptions::of_owner(&values) {
+        Ok(of_owner) => {
+            let ServerOptions { listen, token_file, seal, .. } = of_init;
+            ServerOptions { listen, token_file, seal, ..of_owner }
+        }
+        // A server that does not start could not be given other ones.
+        Err(error) => {
+            tracing::error!("the owner's options are ignored: {error}");
+            of_init
         }
     }
 }

@@ -139,7 +139,7 @@ fn cure(request: &S3Request<'_>, status: u16, code: &str) -> Option<String> {
         "RequestTimeTooSkewed" => "Correct this machine's clock".to_owned(),
         "NoSuchBucket" => "Create the bucket, or check its name and the endpoint".to_owned(),
         _ if status == 403 && right == "s3:PutObject" => format!(
-            "The credentials need {right} there. If the bucket demands an encryption header, set {ENCRYPTION_VARIABLE} to AES256 or aws:kms"
+            "The credentials need {right} there. If the bucket demands an encryption header, set {ENCRYPTION_VARIABLE} to AES256 or aws:kms (on an appliance: --s3-encryption)"
         ),
         _ if status == 403 => format!("The credentials need {right} there"),
         _ => return None,
@@ -253,7 +253,7 @@ impl BucketLocation {
         };
         let response = response.map_err(|e| {
             io::Error::other(format!(
-                "{}: {e}. Check the endpoint, and for a private CA set AWS_CA_BUNDLE",
+                "{}: {e}. Check the endpoint, and for a private CA set AWS_CA_BUNDLE (on an appliance: --s3-ca-file)",
                 self.origin
             ))
         })?;

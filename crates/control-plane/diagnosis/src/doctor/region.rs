@@ -100,7 +100,9 @@ pub(crate) fn check_hsms(
             });
         }
         let responding = staying.iter().zip(&statuses).filter(|it| it.1.is_ok()).map(|it| it.0);
-        for problem in appliances::settings_problems(&cluster_dir, status, responding) {
+        for problem in
+            appliances::ApplianceReports::fetch(&cluster_dir, status, responding).problems()
+        {
             report.add_problem(APPLIANCES, problem, see_status());
         }
         for (what, remedy) in expiry::admission_warnings(&cluster_dir, status) {

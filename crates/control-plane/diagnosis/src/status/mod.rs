@@ -19,6 +19,7 @@ use strongroom_wire::health::{Problem, ProblemKind, Severity};
 use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole};
 use strongroom_wire::{advice, command};
 
+use crate::appliances::ApplianceReports;
 use crate::health::{ClientView, FILE_SEAL};
 use crate::member_cures::{MemberState, unfinished_commands};
 use crate::names::{condition, phase, policy, problem_json};
@@ -47,6 +48,7 @@ struct ClusterStatus<'a> {
     best: Option<&'a StatusReply>,
     /// The problems of the APIs and clusters beside it.
     services: Vec<Problem>,
+    appliances: ApplianceReports,
 }
 
 /// One cluster's state.
@@ -74,7 +76,8 @@ pub fn report(
         .extend(cluster.best.and_then(|best| backups::returned_servers(cluster_dir, best)));
     if let Some(best) = cluster.best {
         let responding = found.iter().filter(|it| it.status.is_ok()).map(|it| &it.hsm);
-        cluster.services.extend(appliances::settings_problems(cluster_dir, best, responding));
+        cluster.appliances = ApplianceReports::fetch(cluster_dir, best, responding);
+        cluster.services.extend(cluster.appliances.problems());
     }
     if let Some(output) = output {
         cluster.print(cluster_dir, description, output);
@@ -153,7 +156,7 @@ impl<'a> ClusterStatus<'a> {
         let running = || found.iter().filter_map(|found| found.status.as_ref().ok());
         let best = running().filter(|status| leads(status)).max_by_key(|status| status.term);
         let best = best.or_else(|| running().max_by_key(|status| status.applied));
-        Self { found, best, services: Vec::new() }
+        Self { found, best, services: Vec::new(), appliances: ApplianceReports::default() }
     }
 
     fn problems(&self) -> impl Iterator<Item = &Problem> {
@@ -370,7 +373,7 @@ impl<'a> ClusterStatus<'a> {
             "mode": mode_name(description.fips),
             "protection": SOFTWARE,
         });
-        if let Some(appliances) = best.and_then(appliances::to_json) {
+        if let Some(appliances) = best.and_then(|it| appliances::to_json(it, &self.appliances)) {
             object["appliances"] = appliances;
         }
         object
@@ -458,9 +461,9 @@ impl<'a> ClusterStatus<'a> {
         }
         for found in self.found {
             self.print_hsm(cluster_dir, found, output);
-            if let Some(line) =
-                self.best.and_then(|it| appliances::member_line(it, &found.hsm.hsm_id))
-            {
+            let hsm_id = &found.hsm.hsm_id;
+            let identity = self.best.and_then(|it| appliances::member_line(it, hsm_id));
+            for line in identity.into_iter().chain(self.appliances.system_line(hsm_id)) {
                 output.line(format_args!("    {line}"));
             }
         }

@@ -173,6 +173,10 @@ fn describe_state(state: &State, reply: &mut StatusReply) {
     reply.ownership = ownership::settings(state);
     if let Some(rules) = state.appliance_rules().filter(|it| !it.is_required) {
         reply.appliance_obstacles = state.appliance_obstacles(&rules);
+    } else if state.security_domain().is_some() {
+        reply
+            .appliance_obstacles
+            .push(strongroom_wire::appliance::SECURITY_DOMAIN_OBSTACLE.to_owned());
     }
     reply.gateway_users = gateway_users(state);
     reply.cluster_certificate = state.cluster_certificate().unwrap_or_default().to_vec();

@@ -59,7 +59,15 @@ impl OwnerCertificateHandler {
     /// # Errors
     /// [`Error::Generation`] if a newer one is due and not made yet, or not known here.
     pub(crate) fn newest_key(&self) -> Result<P256Key, Error> {
-        cluster_key(&self.secrets, self.replicator.state().read().generation())
+        self.newest_key_in(&self.replicator.state().read())
+    }
+
+    fn newest_key_in(&self, state: &State) -> Result<P256Key, Error> {
+        let generation = state.generation();
+        if state.newest_key_may_be_planted(self.secrets.cluster()?.epoch()) {
+            return Err(Error::Generation(generation));
+        }
+        cluster_key(&self.secrets, generation)
     }
 
     /// A request for the newest cluster key.
@@ -67,11 +75,10 @@ impl OwnerCertificateHandler {
     /// # Errors
     /// As [`OwnerCertificateHandler::newest_key`].
     pub(crate) fn request(&self) -> Result<ClusterRequest, Error> {
-        let (generation, cluster_id) = {
+        let (key, generation, cluster_id) = {
             let state = self.replicator.state().read();
-            (state.generation(), state.cluster_id().to_owned())
+            (self.newest_key_in(&state)?, state.generation(), state.cluster_id().to_owned())
         };
-        let key = cluster_key(&self.secrets, generation)?;
         // The owner compares this with the request that the control plane hands them.
         let fingerprint = strongroom_audit::key_sha256(&key.public_key());
         tracing::info!("cluster key fingerprint {}", strongroom_files::hex(&fingerprint));
@@ -83,13 +90,13 @@ impl OwnerCertificateHandler {
     /// # Errors
     /// The reason for the refusal.
     pub(crate) fn check_certificate(&self, pem: &str) -> Result<(Vec<u8>, u64), Error> {
-        let (generation, cluster_id, anchor) = {
+        let (key, generation, cluster_id, anchor) = {
             let state = self.replicator.state().read();
             let anchor = state.trust_anchor().map(<[u8]>::to_vec);
-            (state.generation(), state.cluster_id().to_owned(), anchor)
+            (self.newest_key_in(&state), state.generation(), state.cluster_id().to_owned(), anchor)
         };
         let anchor = anchor.ok_or(CertificateError::NotInitialised)?;
-        let public_key = cluster_key(&self.secrets, generation)?.public_key();
+        let public_key = key?.public_key();
         let certificate = check_renewal(&public_key, &cluster_id, pem, &anchor, SystemTime::now())?;
         Ok((certificate, generation))
     }

@@ -261,11 +261,18 @@ fn last_ordinary_member_takes_the_cluster_key_with_it() {
     rotate_secrets(&mut vault);
     assert_refused(set(&mut vault, rules(&[3], true)), "strongroom renew");
     sign_key(&mut vault);
+    assert!(!vault.state.distrusts_unsigned_key());
     set(&mut vault, rules(&[3, 4], true)).unwrap();
+    assert!(vault.state.distrusts_unsigned_key(), "that member may have led the first rotation");
+    let epoch = vault.state.secrets_epoch();
+    assert!(vault.state.newest_key_may_be_planted(epoch));
+    rotate_secrets(&mut vault);
+    assert!(vault.state.newest_key_may_be_planted(epoch), "until an HSM has the new secrets");
+    assert!(!vault.state.newest_key_may_be_planted(epoch + 1));
 
     add_with_kit(&mut vault, hsm(4)).unwrap();
     remove_with_receipt(&mut vault, 3, 4);
-    assert_eq!(vault.state.generation(), 2, "an appliance's receipt counts");
+    assert_eq!(vault.state.generation(), 3, "an appliance's receipt counts");
     vault.check();
 }
 

@@ -5,7 +5,9 @@ use aws_lc_rs::digest::{SHA256, digest};
 use super::cluster::check_certificate;
 use super::users::check_verifier;
 use super::{Reply, bad};
-use crate::level::{HAS_OWNERSHIP, OWNER_RESETS_GATEWAY_USERS, RECHECKS_OWNER};
+use crate::level::{
+    HAS_OWNERSHIP, OWNER_RESETS_GATEWAY_USERS, RECHECKS_OWNER, RENEWS_KEY_AFTER_MOVE,
+};
 use crate::limits::OWNERSHIP_BYTES_MAX;
 use crate::refusal::prohibited;
 use crate::trust::GATEWAY_USERS;
@@ -83,7 +85,16 @@ impl State {
             // The former kit opens backups that have the cluster's key and secrets.
             self.topology.iter_mut().for_each(|topology| topology.note_departure(false));
         }
-        self.change_topology(|topology| topology.ownership = ownership);
+        // The last ordinary member may have led the rotation that followed its own removal. By now an appliance leads.
+        let ends_move = self.level() >= RENEWS_KEY_AFTER_MOVE
+            && self.appliance_rules().is_some_and(|old| !old.is_required)
+            && self.appliance_rules_in(&ownership).is_some_and(|new| new.is_required);
+        self.change_topology(|topology| {
+            topology.ownership = ownership;
+            if ends_move {
+                topology.note_departure(false);
+            }
+        });
         Ok(Outcome::Done)
     }
 

@@ -1,4 +1,4 @@
-//! A DHCP client (RFC 2131). It takes address, gateway and resolvers from the network, and nothing else.
+//! A DHCP client (RFC 2131). It takes address, gateway, resolvers and MTU from the network, and nothing else.
 //!
 //! It has a UDP socket and no raw one, so until it has an address it asks servers to answer by broadcast.
 
@@ -19,6 +19,9 @@ use crate::{Result, failed, log};
 const OPTION_SUBNET_MASK: u8 = 1;
 const OPTION_ROUTER: u8 = 3;
 const OPTION_RESOLVERS: u8 = 6;
+const OPTION_MTU: u8 = 26;
+/// What every IPv4 host must take.
+const MTU_MIN: u16 = 576;
 /// BOOTP's size. Some relays drop shorter packets.
 const REQUEST_BYTES: usize = 300;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(4);
@@ -163,7 +166,12 @@ fn message(
         requested_ip: None,
         client_identifier: Some(hardware_address),
         server_identifier: None,
-        parameter_request_list: Some(&[OPTION_SUBNET_MASK, OPTION_ROUTER, OPTION_RESOLVERS]),
+        parameter_request_list: Some(&[
+            OPTION_SUBNET_MASK,
+            OPTION_ROUTER,
+            OPTION_RESOLVERS,
+            OPTION_MTU,
+        ]),
         dns_servers: None,
         max_size: None,
         lease_duration: None,
@@ -197,7 +205,10 @@ fn parse_reply(
             let address = Ipv4Net::with_netmask(reply.your_ip, reply.subnet_mask?).ok();
             // `reply.router` is empty if the option lists several.
             let routers = packet.options().find(|option| option.kind == OPTION_ROUTER);
+            let mtu = packet.options().find(|option| option.kind == OPTION_MTU);
+            let mtu = mtu.and_then(|option| option.data.try_into().ok()).map(u16::from_be_bytes);
             let settings = NetworkSettings {
+                mtu: mtu.filter(|it| *it >= MTU_MIN),
                 address: address.filter(|it| is_interface_address(*it))?,
                 gateway: routers
                     .and_then(|option| option.data.first_chunk::<4>().copied())
@@ -235,16 +246,21 @@ mod tests {
                 subnet_mask: Some(Ipv4Addr::new(255, 255, 255, 0)),
                 server_identifier: Some(server),
                 lease_duration: Some(0),
-                additional_options: &[DhcpOption {
-                    kind: OPTION_ROUTER,
-                    data: &[192, 0, 2, 1, 192, 0, 2, 2],
-                }],
+                additional_options: &[
+                    DhcpOption { kind: OPTION_ROUTER, data: &[192, 0, 2, 1, 192, 0, 2, 2] },
+                    DhcpOption { kind: OPTION_MTU, data: &[5, 180] },
+                ],
                 ..message(DhcpMessageType::Ack, transaction_id, card)
             };
             parse_reply(&encode(&ack).unwrap(), 7, card)
         };
         let address = "192.0.2.10/24".parse().unwrap();
-        let settings = NetworkSettings { address, gateway: Some(server), resolvers: Vec::new() };
+        let settings = NetworkSettings {
+            address,
+            gateway: Some(server),
+            resolvers: Vec::new(),
+            mtu: Some(1460),
+        };
         let lease = DhcpLease { settings, server, duration: Duration::from_secs(10) };
         assert_eq!(parse([192, 0, 2, 10], 7), Some(DhcpReply::Ack(lease)));
         assert_eq!(parse([192, 0, 2, 10], 8), None);

@@ -23,6 +23,7 @@ struct NetworkSettings {
     address: Ipv4Net,
     gateway: Option<Ipv4Addr>,
     resolvers: Vec<IpAddr>,
+    mtu: Option<u16>,
 }
 
 struct NetworkCard {
@@ -41,7 +42,8 @@ pub(crate) fn start(configuration: &ApplianceConfiguration) -> Result {
     std::thread::spawn(move || {
         let configured = NetworkCard::wait(resolvers).and_then(|mut card| match address {
             Some(address) => {
-                let settings = NetworkSettings { address, gateway, resolvers: Vec::new() };
+                let settings =
+                    NetworkSettings { address, gateway, resolvers: Vec::new(), mtu: None };
                 while let Err(problem) = card.apply(Some(settings.clone())) {
                     log::print(format_args!("the network does not work yet: {problem}"));
                     std::thread::sleep(RETRY_INTERVAL);
@@ -60,7 +62,9 @@ pub(crate) fn start(configuration: &ApplianceConfiguration) -> Result {
 impl NetworkCard {
     fn wait(resolvers: Vec<IpAddr>) -> Result<Self> {
         if Self::attribute("ifindex").is_err() {
-            log::print("waiting for a network card: it must be virtio");
+            log::print(
+                "waiting for a network card: it must be virtio, e1000, e1000e, vmxnet3, ENA, gVNIC or Hyper-V's",
+            );
             while Self::attribute("ifindex").is_err() {
                 std::thread::sleep(Duration::from_secs(1));
             }
@@ -88,6 +92,13 @@ impl NetworkCard {
             log::print(format_args!("gave up the address {old}"));
         }
         let Some(new) = settings else { return Ok(()) };
+        if let Some(mtu) = new.mtu.filter(|it| Self::attribute("mtu") != Ok(it.to_string())) {
+            // Smaller packets still work with the card's own.
+            match netlink::set_mtu(self.index, mtu) {
+                Ok(()) => log::print(format_args!("MTU {mtu}")),
+                Err(error) => log::print(format_args!("cannot set the MTU {mtu}: {error}")),
+            }
+        }
         netlink::add_address(self.index, new.address).map_err(failed(new.address))?;
         if self.address.replace(new.address).is_none() {
             log::print(format_args!("address {}", new.address));

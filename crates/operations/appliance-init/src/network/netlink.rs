@@ -1,4 +1,4 @@
-//! The four requests of rtnetlink(7) that the appliance needs. Names are those of the kernel's headers.
+//! The requests of rtnetlink(7) that the appliance needs. Names are those of the kernel's headers.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -17,6 +17,7 @@ const RTM_DELADDR: u16 = 21;
 const RTM_NEWROUTE: u16 = 24;
 const AF_INET: u8 = 2;
 const IFF_UP: u32 = 1;
+const IFLA_MTU: u16 = 4;
 const IFA_ADDRESS: u16 = 1;
 const IFA_LOCAL: u16 = 2;
 const RTA_OIF: u16 = 4;
@@ -29,6 +30,11 @@ const RTNH_F_ONLINK: u32 = 4;
 pub(super) fn set_link_up(index: u32) -> io::Result<()> {
     // struct ifinfomsg: family and type, index, flags, the flags to change.
     request(RTM_SETLINK, 0, [0, index, IFF_UP, IFF_UP].map(u32::to_ne_bytes).as_flattened(), &[])
+}
+
+pub(super) fn set_mtu(index: u32, mtu: u16) -> io::Result<()> {
+    let link = [0, index, 0, 0].map(u32::to_ne_bytes);
+    request(RTM_SETLINK, 0, link.as_flattened(), &[(IFLA_MTU, u32::from(mtu).to_ne_bytes())])
 }
 
 pub(super) fn add_address(index: u32, address: Ipv4Net) -> io::Result<()> {

@@ -5,7 +5,9 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use strongroom_description::ApplianceSystem;
 use strongroom_files::hex;
+use strongroom_protocols::appliance::system::system_of;
 use strongroom_seal_providers::tpm::{PcrDigest, PcrValues, cap_event, sha256};
 
 use super::disk;
@@ -38,6 +40,8 @@ pub struct ApplianceImage {
     pub events: Vec<(u32, PcrDigest)>,
     /// The PCRs after those events.
     pub measurements: PcrValues,
+    /// Its kernel and packages, if it names them.
+    pub system: Option<ApplianceSystem>,
 }
 
 impl ApplianceImage {
@@ -92,7 +96,9 @@ impl ApplianceImage {
         for (number, event) in &events {
             measurements.extend(*number, event);
         }
-        Ok(Self { id: ImageId(sha256(kernel_image)), events, measurements })
+        let text = |name| program.section(name).map(|it| String::from_utf8_lossy(&it).into_owned());
+        let system = text(".uname").zip(text(".osrel")).map(|(kernel, os)| system_of(&kernel, &os));
+        Ok(Self { id: ImageId(sha256(kernel_image)), events, measurements, system })
     }
 }
 

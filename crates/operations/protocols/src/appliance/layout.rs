@@ -49,6 +49,8 @@ pub const CLAIM_FILE: &str = "/data/server/claim.json";
 pub const HSMS_DIR: &str = "/data/server/hsms";
 /// From the server for init: the time servers, one on each line.
 pub const TIME_SERVERS_FILE: &str = "/data/server/time-servers";
+/// From the server for init: the variables of its next start, as lines `NAME=VALUE`.
+pub const ENVIRONMENT_FILE: &str = "/data/server/environment";
 /// The files from init for the server.
 pub const RUNTIME_DIR: &str = "/run/appliance";
 /// The token that claims the server.
@@ -59,6 +61,8 @@ pub const SEAL_FILE: &str = "/run/appliance/seal";
 pub const LOCKED_FILE: &str = "/run/appliance/locked";
 /// Exists while the disk lacks something that this boot has used, and says what.
 pub const DISK_CHANGED_FILE: &str = "/run/appliance/disk-changed";
+/// Exists while no time server answers, and says why.
+pub const TIME_FAILURE_FILE: &str = "/run/appliance/time-failure";
 /// The last messages of init and the kernel.
 pub const SYSTEM_LOG_FILE: &str = "/run/appliance/system.log";
 

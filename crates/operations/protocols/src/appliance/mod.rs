@@ -2,4 +2,6 @@
 
 pub mod layout;
 pub mod messages;
+pub mod server_settings;
 pub mod settings;
+pub mod system;

@@ -7,6 +7,8 @@ use strongroom_files::{hex, pem};
 use strongroom_seal_providers::tpm::sha256;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
+use super::server_settings::{self, ADVERTISE, SERVER_SETTINGS, SettingValues};
+
 /// The most certificates in [`ApplianceSettings::ca_certificates`]. A system's whole bundle fits.
 pub const CA_CERTIFICATES_MAX: usize = 200;
 const TIME_SERVERS_MAX: usize = 8;
@@ -31,6 +33,9 @@ pub struct ApplianceSettings {
     pub time_servers: Vec<String>,
     /// Its availability zone.
     pub zone: String,
+    /// The other settings. Version 0.5.0 sends none, and the appliance then keeps those that it has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<SettingValues>,
 }
 
 impl ApplianceSettings {
@@ -62,7 +67,7 @@ impl ApplianceSettings {
         {
             "--time-server must be a DNS name or an IP address, and be given at most 8 times"
         } else {
-            return Ok(());
+            return self.server.as_ref().map_or(Ok(()), server_settings::check);
         })
     }
 
@@ -80,7 +85,11 @@ impl ApplianceSettings {
             ("--s3-ca-file", cas),
             ("--time-server", self.time_servers.join(" ")),
         ];
-        values.into_iter().map(|(option, value)| (option.to_owned(), value)).collect()
+        let shared = SERVER_SETTINGS.iter().filter(|it| it.name != ADVERTISE).map(|it| {
+            let value = self.server.as_ref().and_then(|values| values.get(it.name));
+            (format!("--{}", it.name), value.cloned().unwrap_or_default())
+        });
+        values.into_iter().map(|(option, value)| (option.to_owned(), value)).chain(shared).collect()
     }
 
     /// The value that stands for one of AWS's variables. With an access key, S3's client asks no metadata service.
@@ -90,7 +99,10 @@ impl ApplianceSettings {
             "AWS_SECRET_ACCESS_KEY" => &self.access_key.secret,
             "AWS_REGION" => &self.region,
             "AWS_ENDPOINT_URL_S3" => &self.endpoint,
-            _ => return None,
+            _ => {
+                let mut variables = server_settings::variables(self.server.as_ref()?);
+                return variables.find(|it| it.0 == name).map(|it| it.1.to_owned());
+            }
         };
         (!value.is_empty()).then(|| value.clone())
     }

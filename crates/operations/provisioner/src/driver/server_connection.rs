@@ -41,7 +41,7 @@ const REASON_CHARS_MAX: usize = 600;
 
 const OTHER_KIT: &str = "it is of this cluster, but under another recovery kit. After `strongroom kit rotate`, use \
     the new kit or a credential from it. If that command was interrupted, repeat it; of two at once, only one's kit counts. \
-    A server that was no member then stays under the old kit: stop it and empty its --dir";
+    A server that was no member then stays under the old kit: stop it and empty its --dir, or give an appliance a new disk";
 
 /// Who has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,7 +106,7 @@ impl ServerConnection {
                 return Err(refused(
                     RefusalKind::CallerInvalid,
                     "it belongs to another owner or cluster. Check the name. Only if nobody needs that cluster, stop it and empty its --dir, \
-                     which destroys its keys",
+                     which destroys its keys. An appliance needs a new disk instead",
                 ));
             }
         };

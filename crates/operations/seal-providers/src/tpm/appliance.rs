@@ -157,5 +157,4 @@ fn check_would_open(
 
 const CHANGED_BOOT_CURE: &str =
     ". Boot the earlier image with the earlier settings, or replace this appliance";
-const DAMAGED: &str =
-    "the volume's sealed key is damaged: give the machine a new disk, and replace this appliance";
+const DAMAGED: &str = "the volume's sealed key is damaged: replace this appliance, and keep its disk and TPM until that has succeeded";

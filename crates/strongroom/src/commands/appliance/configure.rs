@@ -11,12 +11,13 @@ use ipnet::Ipv4Net;
 use serde_json::json;
 use strongroom_files::text;
 use strongroom_protocols::appliance::layout::{
-    ApplianceConfiguration, CONFIGURATION_MAGIC, CONFIGURATION_OFFSET, DISK_BYTES_MIN,
-    VOLUME_OFFSET, has_booted,
+    ApplianceConfiguration, CONFIGURATION_BYTES, CONFIGURATION_MAGIC, CONFIGURATION_OFFSET,
+    DISK_BYTES_MIN, VOLUME_OFFSET, has_booted,
 };
 use strongroom_protocols::server::ClaimToken;
 use strongroom_provisioner::directory::read_file;
-use strongroom_provisioner::{Error, Result};
+use strongroom_provisioner::{Error, Result, usage};
+use zeroize::Zeroizing;
 
 use super::options::BOOTED_DISK;
 use crate::commands::{json_output, print_result};
@@ -27,11 +28,11 @@ const DISK_BYTES_MAX: u64 = 2 << 40;
 
 #[derive(Args)]
 pub(crate) struct ConfigureOptions {
-    /// The appliance's raw image
+    /// The appliance's raw image; or, without --out, a machine's raw disk
     image: PathBuf,
     /// The disk to write, as a sparse file; it must not exist
     #[arg(long, value_name = "FILE")]
-    out: PathBuf,
+    out: Option<PathBuf>,
     /// A file with the token that claims this machine [default: the appliance prints one on its console]
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
@@ -39,51 +40,122 @@ pub(crate) struct ConfigureOptions {
     #[arg(long, value_name = "CIDR", value_parser = parse_address)]
     address: Option<Ipv4Net>,
     /// Its default gateway
-    #[arg(long, value_name = "IP", requires = "address")]
+    #[arg(long, value_name = "IP")]
     gateway: Option<Ipv4Addr>,
+    /// Drop the disk's address, gateway and resolvers. Those that you don't give again come from DHCP
+    #[arg(long, conflicts_with = "out")]
+    reset_network: bool,
     /// A DNS server; up to three times [default: those from DHCP]
     #[arg(long, value_name = "IP")]
     resolver: Vec<IpAddr>,
     /// The disk's size, in GB or GiB. The volume keeps the size that it is formatted with
-    #[arg(long, default_value = "32GB", value_parser = parse_size)]
+    #[arg(long, default_value = "32GB", value_parser = parse_size, requires = "out")]
     size: u64,
 }
 
 pub(super) fn run(options: &ConfigureOptions) -> Result {
-    let configuration = ApplianceConfiguration {
-        address: options.address,
-        gateway: options.gateway,
-        resolvers: options.resolver.clone(),
-        token: options.token_file.as_deref().map(read_token).transpose()?,
+    match &options.out {
+        Some(out) => write_new_disk(options, out),
+        None => change_disk(options, &options.image),
+    }
+}
+
+impl ConfigureOptions {
+    /// The configuration's bytes: the options, and for the rest `old`.
+    fn encode(&self, old: ApplianceConfiguration) -> Result<Zeroizing<Vec<u8>>> {
+        if let (Some(address), None, Some(gateway)) = (self.address, self.gateway, old.gateway)
+            && !address.contains(&gateway)
+        {
+            return Err(usage!(
+                "the disk's gateway {gateway} is outside {address}: give --gateway too, or --reset-network"
+            ));
+        }
+        if let Some(it) = self.resolver.iter().find(|it| it.is_unspecified() || it.is_multicast()) {
+            return Err(usage!("--resolver {it} is not a DNS server's address"));
+        }
+        let configuration = ApplianceConfiguration {
+            address: self.address.or(old.address),
+            gateway: self.gateway.or(old.gateway),
+            resolvers: if self.resolver.is_empty() { old.resolvers } else { self.resolver.clone() },
+            token: self.token_file.as_deref().map(read_token).transpose()?.or(old.token),
+        };
+        configuration.encode().map_err(|error| Error::Usage(error.to_string()))
+    }
+}
+
+/// Init reads the configuration only at a boot, and nothing else is near it. So the machine may be running.
+fn change_disk(options: &ConfigureOptions, path: &Path) -> Result {
+    let disk = File::options().read(true).write(true).open(path).map_err(Error::file(path))?;
+    disk.lock().map_err(Error::file(path))?;
+    let mut area = Zeroizing::new(vec![0; CONFIGURATION_BYTES]);
+    if disk.read_exact_at(&mut area, CONFIGURATION_OFFSET).is_err()
+        || !area.starts_with(CONFIGURATION_MAGIC.as_bytes())
+    {
+        return Err(Error::file(path)(
+            "it is not an appliance's raw disk. Attach a qcow2 disk with `qemu-nbd`, and give that device",
+        ));
+    }
+    if !has_booted(&disk) {
+        return Err(Error::file(path)("no machine has booted from it: give --out for a new disk"));
+    }
+    let mut old = match ApplianceConfiguration::parse(&area) {
+        Err(error) if !options.reset_network => {
+            return Err(Error::file(path)(format!("{error}. --reset-network replaces it")));
+        }
+        parsed => parsed.unwrap_or_default(),
     };
-    let area = configuration.encode().map_err(|error| Error::Usage(error.to_string()))?;
+    if options.reset_network {
+        old = ApplianceConfiguration { token: old.token, ..ApplianceConfiguration::default() };
+    }
+    let area = options.encode(old)?;
+    let written = disk.write_all_at(&area, CONFIGURATION_OFFSET).and_then(|()| disk.sync_all());
+    written.map_err(Error::file(path))?;
+    let new = ApplianceConfiguration::parse(&area).map_err(Error::file(path))?;
+    let (address, gateway) =
+        (new.address.map(|it| it.to_string()), new.gateway.map(|it| it.to_string()));
+    let resolvers = Vec::from_iter(new.resolvers.iter().map(ToString::to_string));
+    print_result(format_args!(
+        "From its next boot on, {} has address {}, gateway {}, resolver {}.",
+        path.display(),
+        address.as_deref().unwrap_or("by DHCP"),
+        gateway.as_deref().unwrap_or("unset"),
+        if resolvers.is_empty() { "unset".to_owned() } else { resolvers.join(" ") },
+    ));
+    json_output::set(
+        json!({ "disk": json_output::path(path), "address": address, "gateway": gateway, "resolvers": resolvers }),
+    );
+    Ok(())
+}
+
+fn write_new_disk(options: &ConfigureOptions, path: &Path) -> Result {
+    let area = options.encode(ApplianceConfiguration::default())?;
     let image = open_image(&options.image)?;
-    if options.out.extension().is_some_and(|it| it == "qcow2") {
-        return Err(Error::file(&options.out)(
+    if path.extension().is_some_and(|it| it == "qcow2") {
+        return Err(Error::file(path)(
             "this command writes a raw disk: name it .img, and convert it with `qemu-img convert -O qcow2`",
         ));
     }
     // Only its owner may read the disk, because it has the token.
-    let out = match File::options().write(true).create_new(true).mode(0o600).open(&options.out) {
+    let out = match File::options().write(true).create_new(true).mode(0o600).open(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            return Err(Error::file(&options.out)(
+            return Err(Error::file(path)(
                 "it exists, and may be a machine's disk: choose another --out",
             ));
         }
-        created => created.map_err(Error::file(&options.out))?,
+        created => created.map_err(Error::file(path))?,
     };
     if let Err(error) = write_disk(&image, &area, &out, options.size) {
         // The next try would refuse to replace it.
-        let _ = std::fs::remove_file(&options.out);
-        return Err(Error::file(&options.out)(error));
+        let _ = std::fs::remove_file(path);
+        return Err(Error::file(path)(error));
     }
     let address = options.address.map(|it| it.to_string());
     json_output::set(
-        json!({ "disk": json_output::path(&options.out), "size-bytes": options.size, "address": address }),
+        json!({ "disk": json_output::path(path), "size-bytes": options.size, "address": address }),
     );
     print_result(format_args!(
         "Wrote {}. Boot it with UEFI and a TPM 2.0: the console shows the hash for --machine.",
-        options.out.display()
+        path.display()
     ));
     Ok(())
 }
@@ -146,7 +218,7 @@ fn parse_size(text: &str) -> std::result::Result<u64, &'static str> {
 mod tests {
     use std::os::unix::fs::MetadataExt as _;
 
-    use strongroom_protocols::appliance::layout::{CONFIGURATION_BYTES, ESP_OFFSET};
+    use strongroom_protocols::appliance::layout::ESP_OFFSET;
 
     use super::*;
 
@@ -155,10 +227,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let options = |image: &str, out: &str| ConfigureOptions {
             image: dir.path().join(image),
-            out: dir.path().join(out),
+            out: (!out.is_empty()).then(|| dir.path().join(out)),
             token_file: None,
             address: parse_address("192.0.2.10/24").ok(),
             gateway: None,
+            reset_network: false,
             resolver: Vec::new(),
             size: parse_size("1GB").unwrap(),
         };
@@ -181,7 +254,23 @@ mod tests {
         assert!(metadata.blocks() * 512 < 8 * MIB);
 
         assert!(refusal("image", "disk").contains("it exists"));
+        assert!(refusal("disk", "").contains("give --out"));
         disk.write_all_at(&[1], VOLUME_OFFSET).unwrap();
         assert!(refusal("disk", "other").contains("has booted"));
+
+        let resolver = vec![IpAddr::from([192, 0, 2, 53])];
+        run(&ConfigureOptions { address: None, resolver: resolver.clone(), ..options("disk", "") })
+            .unwrap();
+        disk.read_exact_at(&mut area, CONFIGURATION_OFFSET).unwrap();
+        let changed = ApplianceConfiguration::parse(&area).unwrap();
+        assert_eq!((changed.address, changed.resolvers), (options("", "").address, resolver));
+        assert!(has_booted(&disk));
+
+        let gateway = Some(Ipv4Addr::new(192, 0, 2, 1));
+        run(&ConfigureOptions { gateway, ..options("disk", "") }).unwrap();
+        let moved =
+            ConfigureOptions { address: parse_address("10.9.0.5/24").ok(), ..options("disk", "") };
+        assert!(run(&moved).unwrap_err().to_string().contains("give --gateway too"));
+        run(&ConfigureOptions { reset_network: true, ..moved }).unwrap();
     }
 }

@@ -2,15 +2,17 @@
 
 mod configure;
 pub(super) mod options;
+mod server_options;
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
-use strongroom_files::hex;
+use strongroom_files::{escape, hex};
 use strongroom_owner::CommandEnvironment;
 use strongroom_owner::appliance::ApplianceOptions;
 use strongroom_planner::Command;
+use strongroom_protocols::appliance::system::{describe_system, packages_date};
 use strongroom_provisioner::Result;
 
 use self::options::{SettingsOptions, read_image};
@@ -21,6 +23,8 @@ use super::{json_output, print_result, progress};
 #[derive(Subcommand)]
 pub(crate) enum ApplianceCommand {
     /// Write one appliance's disk: a copy of the image with its token and address
+    ///
+    /// Without --out, it changes those of a disk that has booted. What you leave out stays, and so does the volume.
     Configure(configure::ConfigureOptions),
     /// Print an image's id, and the measurements that an appliance with it must show
     Measure {
@@ -61,15 +65,27 @@ fn measure(file: &Path) -> Result {
         print_result(format_args!("PCR {number:<4}{}", hex(value)));
         pcrs.insert(number.to_string(), hex(value).into());
     }
+    let system = image.system.as_ref();
+    system
+        .inspect(|it| print_result(format_args!("system  {}", escape::line(&describe_system(it)))));
     let event = |(pcr, digest): &(u32, [u8; 32])| json!({ "pcr": pcr, "sha256": hex(digest) });
     let events = Value::from_iter(image.events.iter().map(event));
-    json_output::set(json!({ "image": image.id.to_string(), "pcrs": pcrs, "events": events }));
+    json_output::set(json!({
+        "image": image.id.to_string(),
+        "kernel": system.map(|it| &it.kernel),
+        "packages-date": system.and_then(packages_date),
+        "pcrs": pcrs,
+        "events": events,
+    }));
     Ok(())
 }
 
 fn set(options: &SetOptions) -> Result {
     options.plan.report();
-    let appliances = &ApplianceOptions { expected: None, changes: options.settings.read()? };
+    let appliances = &ApplianceOptions {
+        expected: None,
+        changes: options.settings.read(options.servers.len())?,
+    };
     let _lock = options.cluster.lock_for_plan(options.plan)?;
     let (prompts, progress) = (options.cluster.prompts(), progress());
     let session = options.cluster.open_planned_session(options.plan, &prompts)?;

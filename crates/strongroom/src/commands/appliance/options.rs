@@ -9,11 +9,14 @@ use strongroom_owner::appliance::{ApplianceOptions, SettingsChanges};
 use strongroom_owner::verifier::ApplianceImage;
 use strongroom_protocols::appliance::layout::has_booted;
 use strongroom_protocols::appliance::messages::MachineHash;
+use strongroom_protocols::appliance::server_settings::ADVERTISE;
 use strongroom_protocols::appliance::settings::{AwsAccessKey, CA_CERTIFICATES_MAX};
 use strongroom_provisioner::directory::read_file;
 use strongroom_provisioner::{Error, Result, bail};
 
-const HEADING: &str = "Appliances";
+use super::server_options::ServerSettingOptions;
+
+pub(super) const HEADING: &str = "Appliances";
 pub(super) const BOOTED_DISK: &str =
     "a machine has booted from this disk: give the image that it was made from";
 
@@ -54,12 +57,14 @@ pub(crate) struct SettingsOptions {
     /// The availability zone of the named appliances; '' for none
     #[arg(long, value_name = "ZONE", value_parser = crate::commands::server::zone, help_heading = HEADING)]
     zone: Option<String>,
+    #[command(flatten)]
+    server: ServerSettingOptions,
 }
 
 impl NewApplianceOptions {
     /// Reads the files that they name.
     pub(crate) fn read(&self) -> Result<ApplianceOptions> {
-        let (changes, image) = (self.settings.read()?, self.appliance.as_deref());
+        let (changes, image) = (self.settings.read(self.machine.len())?, self.appliance.as_deref());
         if image.is_none() && !changes.is_empty() {
             bail!(
                 "--backup-to and the other settings need --appliance IMAGE. An ordinary server takes them from \
@@ -72,8 +77,11 @@ impl NewApplianceOptions {
 }
 
 impl SettingsOptions {
-    /// Reads the files that they name.
-    pub(crate) fn read(&self) -> Result<SettingsChanges> {
+    /// Reads the files that they name. `count` is the number of servers that the command names.
+    pub(crate) fn read(&self, count: usize) -> Result<SettingsChanges> {
+        if count != 1 && self.server.0.get(ADVERTISE).is_some_and(|it| !it.is_empty()) {
+            bail!("--advertise is one appliance's address: name exactly one");
+        }
         let read_key =
             |file| AwsAccessKey::parse(&read_file(file, text::decode)?).map_err(Error::file(file));
         let time_servers = self.time_server.iter().filter(|it| !it.is_empty()).cloned().collect();
@@ -89,6 +97,7 @@ impl SettingsOptions {
                 .transpose()?,
             time_servers: (!self.time_server.is_empty()).then_some(time_servers),
             zone: self.zone.clone(),
+            server: self.server.0.clone(),
         })
     }
 }
