@@ -5,7 +5,6 @@ In the long form $S3 is moto's command, and $OLD_SERVER is version 0.4.0.
 
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -50,10 +49,6 @@ def no_failed_call(directory):
     finally:
         program.kill()
     assert "failed" not in Path("calls").read_text(), Path("calls").read_text()
-
-
-def key_sequence(directory):
-    return int(re.search(r'"cluster_key_sequence": *(\d+)', Path(directory, "client.json").read_text())[1])
 
 
 def give_up(*_):
@@ -302,10 +297,9 @@ with case("a cluster moves onto appliances without a failed call"):
         strongroom("replace", old[1], b, "--dir", "moved-copy", "--kit", "moved/recovery-kit", *OWNER)
         steps = reported("replace", old[2], c, *owner, *claim_options(c), "--dry-run")["steps"]
         assert any("admit appliances only" in it for it in steps) and c.states == ["new"], steps
-        sequence = key_sequence("moved")
-        strongroom("replace", old[2], c, *owner, *claim_options(c))
+        output = strongroom("replace", old[2], c, *owner, *claim_options(c))
     # One new key after the removal, and one that an appliance has made after that.
-    assert key_sequence("moved") == sequence + 2
+    assert output.count("the cluster's new key signed") == 2, output
     assert_appliances("moved", [a, b, c], was_ordinary=True)
 
 with case("logs --follow outlasts the restarts of appliance set, which fail no call"):

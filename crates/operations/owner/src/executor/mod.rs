@@ -221,6 +221,11 @@ impl<'a> CommandExecutor<'a> {
                     self.environment,
                 );
             }
+            // `leave` may run without the kit.
+            Step::Appliance(ApplianceStep::Lock(targets)) => {
+                let hsms = targets.iter().filter_map(|it| description.hsm(&it.hsm_id).ok());
+                self.upgrade_lock.take(dir, &Vec::from_iter(hsms.cloned()))?;
+            }
             Step::Appliance(step) => return self.run_appliance_step(session?, step, state),
             Step::Upgrade(step) => upgrade::run_step(step, (dir, steps), &mut self.upgrade_lock)?,
         }
