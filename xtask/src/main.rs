@@ -45,7 +45,7 @@ cargo xtask COMMAND
                      linters. --verbose shows each command and test. F builds and runs only tests whose name
                      contains it, or a crate's (`test engine`)
   release-check [--minutes N] [--since COMMIT] [--list] [--verbose] [NAME…]
-                     all checks beyond the gate, the stalest first, with the results in docs/release-check.md.
+                     all checks beyond the gate, the stalest first, with the results in xtask/release-check.md.
                      As root it installs Debian packages: use a throw-away machine. --minutes ends the run
                      after N minutes; NAME runs that item, or else those whose name contains it, stale or not;
                      --since accepts results from that commit on; --list shows what is stale, failed or can't run here

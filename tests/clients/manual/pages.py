@@ -13,6 +13,9 @@ A command runs as printed and must succeed. If it needs more, pages/NAME.sh says
     lines before the first @    prepare the page
     @ WORDS                     the next lines stand in for each command that contains WORDS, and call `run` or `skip`
     @@ WORDS                    the same for a whole block
+
+Sections of a page that need another preparation have a file of their own, and run in a shell of their own under that file's
+name. Its first line names them by their `##` headings, as in `# Sections of docs/manual/use/keys.md: Deleted keys; Attestation`.
 """
 
 import os
@@ -20,6 +23,7 @@ import re
 import shlex
 import sys
 import textwrap
+from dataclasses import dataclass
 from pathlib import Path
 
 from harness import execute
@@ -35,6 +39,41 @@ LIMIT_SECONDS = "3600" if os.environ.get("STRONGROOM_FULL") == "1" else "600"
 PASSED_ON = ["CARGO_HOME", "COMPOSE", "JARS", "JAVA_HOME", "JSIGN", "PROVIDERS", "PYTHONPYCACHEPREFIX", "RUSTUP_HOME", "S3",
              "STRONGROOM_FULL", "WINDOWS_PROGRAM"]
 BLOCK_START = "\x1e\n"
+SECTIONS = re.compile(r"# Sections of (\S+): (.*)")
+
+
+@dataclass
+class Part:
+    """The sections of a page that run in one shell."""
+
+    stem: str
+    path: Path
+    text: str
+
+    def read_text(self):
+        return self.text
+
+    def __str__(self):
+        return f"{self.path} ({self.stem})"
+
+
+def parts():
+    """All parts by their names. A page's own part has the sections that no other part names."""
+    pages = {page: re.split(r"^(?=## )", page.read_text(), flags=re.M) for page in sorted([ROOT / "README.md", *ROOT.glob("docs/**/*.md")])}
+    found = []
+    for notes in sorted(HERE.glob("pages/*.sh")):
+        if named := SECTIONS.match(notes.read_text()):
+            page, headings = ROOT / named[1], named[2].split("; ")
+            sections = [it for it in pages[page] if it.split("\n")[0].removeprefix("## ") in headings]
+            assert len(sections) == len(headings), f"{page} lacks a section of {notes}, or another part has it"
+            pages[page] = [it for it in pages[page] if it not in sections]
+            found.append(Part(notes.stem, page, "".join(sections)))
+    return found + [Part(page.stem, page, "".join(sections)) for page, sections in pages.items()]
+
+
+def part(name):
+    return next(it for it in parts() if it.stem == name and "docs/spec" not in str(it.path))
+
 
 def blocks_with_outputs(page):
     """Each block of commands, and the output that the page shows for it, or None."""
@@ -105,7 +144,7 @@ def passes(page, folder):
     (folder / "page.sh").write_text(text)
     environment = {name: os.environ[name] for name in PASSED_ON if name in os.environ}
     path = [ROOT / "target/release", Path(sys.executable).parent, os.environ["PATH"], "/usr/sbin"]
-    environment.update(PATH=":".join(map(str, path)), ROOT=ROOT, PAGE=page, HOME=folder, TMPDIR=folder)
+    environment.update(PATH=":".join(map(str, path)), ROOT=ROOT, PAGE=page.path, HOME=folder, TMPDIR=folder)
     apart = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
     with open(folder / "page.log", "w") as log:
         ran = execute("timeout", "-sKILL", LIMIT_SECONDS, *apart, "bash", "page.sh", cwd=folder, env=environment, inherit_env=False,
@@ -119,12 +158,11 @@ def passes(page, folder):
         print(f"{page} FAILED: {difference}")
         return False
     done = (folder / "page.done").read_text().splitlines()
-    print(f"{page.name}: {done.count('ran')} ran, {outputs} outputs match", *(it for it in done if it != "ran"), sep="\n  ", flush=True)
+    print(f"{page.stem}: {done.count('ran')} ran, {outputs} outputs match", *(it for it in done if it != "ran"), sep="\n  ", flush=True)
     return True
 
 if __name__ == "__main__":
     base, *names = sys.argv[1:]
-    every_page = sorted([ROOT / "README.md", *ROOT.glob("docs/**/*.md")])
-    pages = [page for page in every_page if (page.stem in names) != ("--but" in names)]
-    assert pages, names
-    sys.exit(not all([passes(page, Path(base) / f"{page.parent.name}-{page.stem}") for page in pages]))
+    pages = [page for page in parts() if (page.stem in names) != ("--but" in names)]
+    assert set(names) - {"--but"} <= {it.stem for it in parts()}, names
+    sys.exit(not all([passes(page, Path(base) / f"{page.path.parent.name}-{page.stem}") for page in pages]))

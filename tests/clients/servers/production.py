@@ -21,9 +21,9 @@ from manual import outputs, pages
 
 SERVICE_USER, OWNER, APPLICATION = 61001, 61002, 61003
 PATH = "/usr/sbin:/usr/bin:/bin"
-PAGES = ["production.md", "operate/routine.md", "tutorials/site-loss.md"]
+PAGES = ["production", "routine", "site-loss"]
 # Each block of commands, and the output that its page shows.
-SHOWN = {block.strip(): output for page in PAGES for block, output in pages.blocks_with_outputs(pages.ROOT / "docs/manual" / page)}
+SHOWN = {block.strip(): output for page in PAGES for block, output in pages.blocks_with_outputs(pages.part(page))}
 UNUSED = set(SHOWN)
 DIFFERENCES = []
 SET_SECURITY_GROUP = "CLOUDHSM_ROLE=admin CLOUDHSM_PIN=admin:admin-password cloudhsm-cli cluster security-group set --networks"

@@ -3,7 +3,6 @@
 import os
 from pathlib import Path
 
-from containers.runner import REPOSITORY
 from harness import shell
 from manual import outputs, pages
 
@@ -12,7 +11,7 @@ PROGRAMS = Path(os.environ["STRONGROOM"]).parent
 
 def printed(page, words):
     """The page's first command with these words."""
-    blocks = pages.blocks(next(REPOSITORY.glob(f"docs/manual/**/{page}.md")))
+    blocks = pages.blocks(pages.part(page))
     return next(it for block in blocks for it in pages.commands(block) if words in it)
 
 
@@ -23,10 +22,10 @@ def laptop(command, programs=PROGRAMS):
 
 def printed_block(page, words):
     """The page's first block with these words."""
-    return next(it for it in pages.blocks(next(REPOSITORY.glob(f"docs/manual/**/{page}.md"))) if words in it)
+    return next(it for it in pages.blocks(pages.part(page)) if words in it)
 
 
 def assert_is_shown(page, words, output):
     """The page shows this output below its first block with these words."""
-    blocks = pages.blocks_with_outputs(next(REPOSITORY.glob(f"docs/manual/**/{page}.md")))
+    blocks = pages.blocks_with_outputs(pages.part(page))
     outputs.assert_matches(next(shown for block, shown in blocks if words in block), output)

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use crate::run::{Result, at, root};
 
 /// Its path in the repository.
-pub(super) const FILE: &str = "docs/release-check.md";
+pub(super) const FILE: &str = "xtask/release-check.md";
 
 const HEADER: &str = "\
 # Release check
