@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/monitoring.md: The console
 on_servers
 @ strongroom console
 run > link 2>&1 &

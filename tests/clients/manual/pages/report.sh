@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/audit.md: Archive the logs yourself; Make a report for PCI DSS or HIPAA
 on_servers 1
 export STRONGROOM_DIR=$HOME/prod
 cp prod/customerCA.crt .
