@@ -17,7 +17,7 @@ from harness import attempt, case, finish, refused, run, strongroom, wait_for
 from harness.servers import INIT, KIT, Server, assert_restarts_and_restores, labels, make_key, problems, status, wait_for_backup
 
 HOST, PROGRAMS = f"{os.environ['NETWORK']}.255", Path(os.environ["MINIO"])
-MANUAL = (Path(__file__).resolve().parents[3] / "docs/manual/operate/backup-storage.md").read_text()
+MANUAL = (Path(__file__).resolve().parents[3] / "docs/manual/operate/backups.md").read_text()
 POLICY, LIFECYCLE = (json.loads(it.replace("BUCKET", "site")) for it in re.findall(r"```json\n(.*?)```", MANUAL, re.S))
 URL, ROOT_SECRET = f"https://{HOST}:9000", "the root's secret"
 # The secret ends as `echo` leaves it.

@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/backups.md: Rescue a key through a copy
 on_servers 1
 aes_key payroll
 @ --replicate-to

@@ -1,6 +1,5 @@
 on_servers
 aes_key payroll > /dev/null
-journalctl() { sort hsm?.log; }
 has_payroll() { STRONGROOM_CONFIG=$HOME/$1/client.json cloudhsm-cli key list | grep payroll > /dev/null; }
 @ backup drill
 run_with $KIT

@@ -1,3 +1,4 @@
+# Sections of docs/manual/control-plane/control.md: Events, logs and metrics
 @ filter-log-events
 await 'run | grep CN_CREATE_USER'
 @ validate-logs

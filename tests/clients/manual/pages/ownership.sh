@@ -1,3 +1,4 @@
+# Sections of docs/manual/control-plane/control.md: Let HSMs join; Sign a new cluster key; Renew certificates; Recover from a lost majority
 strongroom up --hsms 3
 @ > host.crt
 run

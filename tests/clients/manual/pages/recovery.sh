@@ -1,15 +1,12 @@
 on_servers
 aes_key payroll
-journalctl() { cat hsm1.log; }
-@ strongroom status
+@ --signature
+run_with $KIT | grep 'The cluster continues with 1 of 3 HSMs'
+key list | grep payroll > /dev/null
+@ strongroom recover
 stop_server 2
 stop_server 3
 await "{ strongroom status --dir prod 2>&1 || true; } | grep 'cut off'"
-run || true
-@ --signature
-run_with $KIT
-key list | grep payroll > /dev/null
-@ strongroom recover
 await "run_with $KIT --yes"
 cat page.awaited
 @ strongroom add

@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/backups.md: Back up and restore in a region
 aes_key payroll
 @ backup create
 backup=$(run)

@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/recovery.md: Salvage a damaged store
 on_servers 1
 aes_key payroll
 means '--dir DIR' "--dir $(echo hsm1/hsms/hsm-*)"

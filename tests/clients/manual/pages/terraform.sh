@@ -1,3 +1,4 @@
+# Sections of docs/manual/control-plane/control.md: Terraform
 block hcl provider > main.tf
 export CHECKPOINT_DISABLE=1 TF_CLI_ARGS_init=-plugin-dir=$PROVIDERS
 @ terraform apply
