@@ -1,4 +1,4 @@
-"""Runs the layouts and commands of docs/manual/operate/sites.md, with 40 ms between the sites. Needs root.
+"""Runs the layouts and commands of the sites in docs/manual/operate/servers.md, with 40 ms between the sites. Needs root.
 
 The owner and the application are at a site that survives. The application keeps the client.json that `init` wrote.
 """
@@ -20,7 +20,7 @@ from harness.namespaces import enter_namespaces
 from harness.servers import INIT, KIT, MODULE, USER_PIN, Machine, cli, make_key, status
 from manual import outputs, pages
 
-PAGE = pages.ROOT / "docs/manual/operate/sites.md"
+PAGE = pages.part("sites")
 PRINTED = [it for block in pages.blocks(PAGE) for it in pages.commands(block)]
 [SHOWN_STATUS] = [output for _, output in pages.blocks_with_outputs(PAGE) if output]
 ADDRESSES = {f"{site}{number}": f"10.0.0.{index}{number}" for index, site in enumerate(site_network.SITES, 1) for number in [1, 2, 3]}

@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/servers.md: Renew the certificates
 on_servers
 mkdir offline
 mv prod/recovery-kit offline

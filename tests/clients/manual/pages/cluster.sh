@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/servers.md: When things fail: the cut-off; Security group; Require two admins for a new server
 on_servers
 @ join-policy set
 add_user second admin
@@ -13,6 +14,6 @@ strongroom add hsm4.example --dir prod --token-file token $KIT --yes > add.log
 @ security-group set
 # The reader's laptop is in the page's network, and this one is on loopback.
 means 10.0.0.0/16 127.0.0.0/8
-as_admin run | sed s,127.0.0.0/8,10.0.0.0/16,
+as_admin run
 @ cloudhsm-cli cluster
 as_admin run

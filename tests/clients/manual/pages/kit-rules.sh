@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/kit.md: Work with shares; Who did what
 on_empty_servers 1
 for name in alice bob carol dave erin; do
     echo "the passphrase of $name" > $name.pass

@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/kit.md: Split the kit among several people; Give an operator a credential; When an operator leaves; When a kit holder leaves; Reset a lost admin password
 on_empty_servers
 for name in alice bob carol dave; do
     echo "the passphrase of $name" > $name.pass

@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/seal.md: Seal a region
 export SOFTHSM2_CONF=$HOME/softhsm2.conf
 echo "directories.tokendir = $HOME/tokens" > softhsm2.conf
 new_token() { rm -rf tokens; mkdir tokens; softhsm2-util --init-token --free --label root --pin 1234 --so-pin 12345; }

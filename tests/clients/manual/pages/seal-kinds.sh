@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/seal.md: Kinds of seal
 on_servers
 export SOFTHSM2_CONF=$HOME/softhsm2.conf
 echo "directories.tokendir = $HOME/tokens" > softhsm2.conf

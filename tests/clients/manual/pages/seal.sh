@@ -1,6 +1,5 @@
 on_servers
 aes_key payroll
-journalctl() { cat hsm1.log; }
 # new_tpm NUMBER: an empty swtpm behind a pseudo-terminal, which is a character device too.
 new_tpm() {
     python3 - "$(mktemp -d)" "tpm$1" <<'PYTHON'

@@ -19,6 +19,3 @@ run < password
 @ kmip client add
 strongroom init hsm{1,2,3}.example --dir prod --kmip $KIT --user-password-file password > kmip.log
 run_with $KIT
-@ --dry-run
-start_server 4
-run_with $KIT

@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/seal.md: Zeroise an HSM
 on_servers
 @ zeroise
 run_with $KIT

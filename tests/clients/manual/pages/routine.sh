@@ -1,0 +1,1 @@
+# Sections of docs/manual/operate/servers.md: Routine work

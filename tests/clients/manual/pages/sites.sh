@@ -1,0 +1,1 @@
+# Sections of docs/manual/operate/servers.md: Two or three sites
