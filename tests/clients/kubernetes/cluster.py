@@ -21,7 +21,7 @@ from harness import finish, run, wait_for
 from kubelet import Kubelet
 from manual import pages
 
-PAGE = REPOSITORY / "docs/manual/operate/kubernetes.md"
+PAGE = pages.part("kubernetes")
 PRINTED = [it for block in pages.blocks(PAGE) for it in pages.commands(block)]
 UNUSED = set(PRINTED)
 SERVERS = {f"strongroom-{number}" for number in range(3)}

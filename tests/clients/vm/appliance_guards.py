@@ -285,7 +285,7 @@ with case("only_documented_ports_are_open"):
     found = open_ports(serving(), range(1, 1 << 16))
     progress(f"open TCP ports: {sorted(found)}")
     assert found == {2223, 2224, 2225, 2226, 9226}
-    documented = re.findall(r"^\| (\d+) \|", (REPOSITORY / "docs/manual/reference/ports.md").read_text(), re.M)
+    documented = re.findall(r"^\| (\d+) \|", (REPOSITORY / "docs/manual/reference/configuration.md").read_text(), re.M)
     assert found <= set(map(int, documented))
 
 

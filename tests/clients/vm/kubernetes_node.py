@@ -25,7 +25,7 @@ sys.path.append(str(REPOSITORY / "tests/clients/kubernetes"))
 import control_plane  # noqa: E402
 from control_plane import api, create, pods  # noqa: E402
 
-PRINTED = [it for block in pages.blocks(REPOSITORY / "docs/manual/operate/kubernetes.md") for it in pages.commands(block)]
+PRINTED = [it for block in pages.blocks(pages.part("kubernetes")) for it in pages.commands(block)]
 # containerd's name for images that were imported without a registry.
 REGISTRY = "docker.io/library"
 LIBGCC = "/lib/x86_64-linux-gnu/libgcc_s.so.1"

@@ -1,3 +1,4 @@
+# Sections of docs/manual/operate/kubernetes.md: Run a region in Docker; Three servers with Docker Compose
 # The container publishes its ports on this machine's.
 strongroom down
 unset "${!STRONGROOM_@}" "${!CLOUDHSM_@}" "${!AWS_ENDPOINT_URL@}" AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY
