@@ -1,3 +1,4 @@
+# Sections of docs/manual/use/kms.md: SOPS, cosign, Terraform and the S3 Encryption Client
 block hcl provider > main.tf
 block java Records > Records.java
 ln -s $JARS lib

@@ -1,3 +1,4 @@
+# Sections of docs/manual/use/kms.md: Encrypt Kubernetes' Secrets
 writable /run
 mkdir /run/strongroom-kms
 block yaml EncryptionConfiguration | sed 's/^   //' > encryption.yaml

@@ -1,3 +1,4 @@
+# Sections of docs/manual/use/kms.md: Roles: KMS without access keys
 openssl genpkey -quiet -algorithm RSA -out issuer.key
 openssl pkey -in issuer.key -pubout -out issuer.pub
 as_admin cloudhsm-cli user issuer set --name k8s --issuer https://issuer.example --audience kms --keys issuer.pub

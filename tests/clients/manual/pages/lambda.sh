@@ -1,3 +1,4 @@
+# Sections of docs/manual/use/clients.md: AWS Lambda
 @ cargo xtask
 run_cargo
 @ aws lambda

@@ -1,3 +1,4 @@
+# Sections of docs/manual/use/kms.md: An external key store (XKS) for AWS
 cp region/kms/tls.crt xks.crt
 cp region/kms/tls.key xks.key
 metadata() {
