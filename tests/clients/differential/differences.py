@@ -1,4 +1,4 @@
-"""The differences that the test allows, each under the name of its row in docs/manual/develop/softhsm2-differences.md."""
+"""The differences that the test allows, each under the name of its row in docs/manual/develop/softhsm2.md."""
 
 from dataclasses import dataclass
 

@@ -7,7 +7,7 @@ fn compare(seeds: std::ops::Range<u32>, steps: u32, options: &[&str]) {
     scenario(program_at(&servers_python()), "differential/main")
         .arg(debian_file("/usr/lib/softhsm/libsofthsm2.so"))
         .arg(release().join("libstrongroom_softhsm2.so"))
-        .arg(client("../../docs/manual/develop/softhsm2-differences.md"))
+        .arg(client("../../docs/manual/develop/softhsm2.md"))
         .args([seeds.start, seeds.end, steps].map(|number| number.to_string()))
         .args(options)
         .passes();

@@ -1,3 +1,4 @@
+# Sections of docs/manual/start/install.md: The FIPS build
 means '$PWD/target' $ROOT/target
 built=$ROOT/target/fips/release
 # How many of ML-KEM, ML-DSA and AES-CCM the HSM lists. pkcs11-tool has no names for them.

@@ -1,3 +1,4 @@
+# Sections of docs/manual/develop/up.md: Use a local token
 from_nothing
 means /usr/lib/strongroom "$ROOT/target/release"
 means ADMIN_PASSWORD test-password
