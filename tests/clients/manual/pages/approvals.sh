@@ -1,4 +1,4 @@
-# Two admins with quorum values of 2, and four crypto users. Each has registered NAME.key, except `admin`.
+# Two admins and four crypto users. Each has registered NAME.key, except `admin`.
 as() { local role=crypto-user; [[ $1 != admin* ]] || role='admin'; CLOUDHSM_ROLE=$role CLOUDHSM_PIN=$1:test-password "${@:2}"; }
 approve() { for name in "${@:2}"; do as "$name" cloudhsm-cli quorum request approve "$1" --sign-with "$name".key <<< yes; done; }
 add_user admin2 admin
@@ -10,25 +10,29 @@ done
 openssl genrsa -out approver.key 2048
 ln -s approver.key admin.key
 openssl genpkey -algorithm ed25519 | openssl pkey -pubout -out dana.pub
-for service in user cluster quorum; do as admin cloudhsm-cli quorum token-sign set-quorum-value --service $service --value 2; done
+echo release > app.tar
+@ strongroom approve
+as alice run <<< yes
+mute
+approve 1 bob
+strongroom sign root app.tar
+unmute
 @ register --sign-with
 as admin run
-@ user create
-passwords() { printf '%s\n' dana-password dana-password; }
-if [ -e filed ]; then as admin run < <(passwords); elif as admin run < <(passwords); then exit 1; fi
-touch filed
-@ request list
-as admin2 run | grep 'who votes with the key'
-@ request approve
-as admin run <<< yes
-mute
-approve 1 admin2
-unmute
+@ set-quorum-value
+as admin run
+@ access add
+as admin run < <(printf '%s\n' dana-password dana-password) 2> adding.log &
+adding=$!
+await 'grep "request 2" adding.log'
+as admin2 cloudhsm-cli quorum request list | grep 'who votes with the key'
+approve 2 admin admin2
+wait $adding
 @ request show
-fails 'request 2 needs 2 approvals' as admin cloudhsm-cli user delete --username dana --role admin --request 'has left' --request-expires 2h
+fails 'request 4 needs 2 approvals' as admin cloudhsm-cli user delete --username dana --role admin --request 'has left' --request-expires 2h
 as admin2 run | jq -e '(.data.expires | fromdate) - now < 7300'
 echo key > other.key
-fails "is not a request's file" as admin2 cloudhsm-cli quorum request show 2 --out other.key
+fails "is not a request's file" as admin2 cloudhsm-cli quorum request show 4 --out other.key
 @ request sign
 STRONGROOM_CONFIG=/nowhere run <<< yes
 @ request submit
@@ -51,7 +55,7 @@ hang_up
 @ request enforce
 strongroom status | grep 'quorum request enforce'
 as admin run 2> waiting.log &
-await 'grep "request 4" waiting.log'
-approve 4 admin admin2
+await 'grep "request 5" waiting.log'
+approve 5 admin admin2
 wait $!
 strongroom status | fails '' grep -c 'quorum request enforce'

@@ -1,3 +1,6 @@
+# Sections of docs/manual/use/keys.md: Key attestation
+key generate-asymmetric-pair ec --curve secp256r1 --public-label release-public --private-label release \
+    --private-attributes sign=true extractable=false
 verify() { strongroom attest verify "$@" --ca customerCA.crt; }
 attest() { key attest --filter attr.label=$1 attr.class=private-key --nonce $NONCE | jq -r .data.evidence; }
 # part PATTERN N: the Nth element of the evidence whose line in `openssl asn1parse` matches.

@@ -1,13 +1,14 @@
+# Sections of docs/manual/use/keys.md: Make and use a key; Share a key; Rotate a key; Delete and undelete a key
 on_servers 1
-unset STRONGROOM_CONFIG CLOUDHSM_ROLE CLOUDHSM_PIN
-key_pairs alice bob carol
-cp alice.pem alice.key
+add_user alice
+add_user bob
+unset CLOUDHSM_ROLE CLOUDHSM_PIN
+strongroom login alice --dir prod < password
 echo release > app.tar
-@ strongroom login
-run < password
-@ access add
-cat password password | run
-@ strongroom approve
-run <<< yes
-@ access remove
+@ key delete
 run_with --yes
+@ --deleted
+run | grep release
+@ key undelete
+run
+strongroom verify release app.tar

@@ -1,3 +1,4 @@
+# Sections of docs/manual/use/keys.md: List all keys, and who uses them
 on_servers 1
 aes_key payments
 key generate-asymmetric-pair ec --curve secp384r1 --public-label tls-public --private-label tls --private-attributes sign=true

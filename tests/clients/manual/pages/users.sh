@@ -1,29 +1,28 @@
 means /prod/ /region/
-means '--dir prod' '--dir region'
 twice() { printf '%s\n' "$1" "$1"; }
 as_bob() { CLOUDHSM_PIN=bob:test-password "$@"; }
 cp customerCA.crt ca.pem
 openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -keyout client.key -subj /CN=client |
     openssl x509 -req -CA ca.pem -CAkey customerCA.key -out client.pem
+add_user alice
+add_user erin
+add_user bob admin
+cluster deletion-policy set --keep 7d
+as_admin cloudhsm-cli user delete --username erin --role crypto-user
 @ read -rsp
 run <<< test-password
-@ user create
-run < <(twice test-password)
+@ --keep-previous none
+for _ in {1..5}; do CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=alice:wrong-password fails 'is wrong' key list; done
+strongroom status --dir region | grep 'locked the crypto user alice'
+run < <(twice third-password)
+CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=alice:third-password key list
 @ --keep-previous
 run < <(twice third-password)
+CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=alice:second-password key list
 @ change-password
 run < <(twice second-password)
-@ strongroom status
-mute
-for _ in {1..5}; do CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=alice:wrong-password fails 'is wrong' key list; done
-unmute
-run
-@ register --sign-with
-run
-mute
-openssl genpkey -algorithm ed25519 -out bob.key
-as_bob cloudhsm-cli user change-quorum token-sign register --sign-with bob.key
-unmute
+@ user undelete
+run < <(twice new-password) | grep not-restored
 @ change-mfa
 session as_bob run
 await 'test -s unsigned.json'
@@ -41,3 +40,4 @@ await 'test -s unsigned.json'
 eval "$SIGN"
 enter signed.json
 hang_up
+strongroom login bob --sign-with mfa.key <<< test-password
