@@ -74,7 +74,14 @@ typedef struct CK_STRONGROOM_TAPROOT_PARAMS {
 
 /*
  * Find the functions below with dlsym(). They take the sessions, mechanisms and keys of C_SignInit, and leave the
- * session's other operations alone. See docs/manual/use/batches.md.
+ * session's other operations alone. See docs/manual/use/clients.md.
+ *
+ * The HSM checks and audits each signature separately. A list can have any length. A session can have 4,096 open
+ * requests, each with up to 1 MiB of data. They finish in any order, and closing the session abandons them. A key with
+ * CKA_ALWAYS_AUTHENTICATE gets CKR_USER_NOT_LOGGED_IN: use C_Sign.
+ *
+ * SR_SignSubmit and SR_SignPoll block while they open a connection, read a key's attributes for the first time, or move
+ * to another HSM. If no HSM answers, they block once for client.json's retry_timeout_ms, and all open requests fail.
  */
 
 /* The arguments and the result of one C_Sign. */

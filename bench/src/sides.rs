@@ -19,7 +19,8 @@ pub(crate) const LABEL: &str = "hsm1";
 /// SoftHSM2's module, as Debian installs it.
 const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
-/// Names Kryoptic's module, `libkryoptic_pkcs11.so`, if it is built.
+/// Names Kryoptic's module, `libkryoptic_pkcs11.so`, if it is built. Against OpenSSL 3.0, build it with
+/// `--no-default-features --features minimal,kdf_all,kryoptic-lib/dynamic`.
 const KRYOPTIC: &str = "STRONGROOM_BENCH_KRYOPTIC";
 
 /// One side.

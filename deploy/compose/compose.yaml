@@ -1,4 +1,4 @@
-# Three servers and a one-shot `init`. docs/manual/operate/containers.md says how to make the files in ./secrets, and how to keep
+# Three servers and a one-shot `init`. docs/manual/operate/kubernetes.md says how to make the files in ./secrets, and how to keep
 # the recovery kit. On one machine this survives the loss of a container, not of the machine.
 
 x-container: &container

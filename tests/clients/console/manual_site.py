@@ -6,12 +6,12 @@ from browser import LOOKS, PICTURES, WORK, chromium, complaints, expect, new_pag
 from harness import finish, run
 
 # What a reader types, and the page that must be among the first three results.
-SEARCHES = {"restore": "backups", "admin password": "people", "replace server": "routine", "exit codes": "scripts", "nginx": "openssl",
-            "getting started": "first-signature", "set up a cluster": "production", "lost recovery kit": "lost-kit",
-            "forgot password": "people", "disk failure": "routine", "add user": "users", "export key": "keys", "log files": "servers",
-            "cron": "monitoring", "CKR_PIN_INCORRECT": "doctor"}
+SEARCHES = {"restore": "backups", "admin password": "kit", "replace server": "servers", "exit codes": "scripts", "nginx": "openssl",
+            "getting started": "first-signature", "set up a cluster": "production", "lost recovery kit": "kit",
+            "forgot password": "kit", "disk failure": "servers", "add user": "users", "export key": "keys", "log files": "servers",
+            "cron": "monitoring", "CKR_PIN_INCORRECT": "runbook"}
 REVIEWED = ["README", "docs/README", "docs/manual/production", "docs/manual/start/concepts", "docs/manual/operate/backups",
-            "docs/manual/operate/losses"]
+            "docs/manual/operate/recovery"]
 
 run("dpkg-deb", "--extract", os.environ["PACKAGE"], WORK)
 SITE = (WORK / "usr/share/doc/strongroom/html").as_uri()
@@ -37,6 +37,9 @@ with chromium() as browser:
             complaints.append((words, found))
     if PICTURES:
         page.screenshot(path=f"{PICTURES}/site-search.png")
+
+    page.goto(f"{SITE}/docs/manual/use/kms-roles.html")
+    page.wait_for_url(f"{SITE}/docs/manual/use/kms.html#*")
 
     for scheme, width in LOOKS:
         page = new_page(browser, color_scheme=scheme, viewport={"width": width, "height": 1400})

@@ -48,7 +48,7 @@ class Ledger:
         return any(label.startswith("run-") and made > moment for label, made in self.acknowledged.items())
 
     def excuse_since(self, moment):
-        """recovery-rules.md allows the loss of the keys from `moment` on. Those that the next probe finds count again."""
+        """recovery.md allows the loss of the keys from `moment` on. Those that the next probe finds count again."""
         self.excused_since = min(self.excused_since, moment)
         self.on_excuse(moment)
 
@@ -64,7 +64,7 @@ class Ledger:
         lost = [label for label in missing if self.acknowledged[label] < self.excused_since]
         require("keys", not lost, f"{len(lost)} of {len(self.acknowledged)} keys are gone, such as {lost[:3]}")
         if missing:
-            log(f"    {len(missing)} keys are lost in a way that recovery-rules.md lists")
+            log(f"    {len(missing)} keys are lost in a way that recovery.md lists")
         for label in missing:
             del self.acknowledged[label]
         for label, ciphertext in found.items():

@@ -1,4 +1,4 @@
-"""What goes wrong with servers. No fault takes the last copy of the keys, or is one that recovery-rules.md calls unnoticed."""
+"""What goes wrong with servers. No fault takes the last copy of the keys, or is one that recovery.md calls unnoticed."""
 
 import json
 import os

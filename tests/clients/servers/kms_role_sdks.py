@@ -20,7 +20,7 @@ from harness.servers import ADMIN_PIN, INIT, KIT, STRONGROOM, Server, assert_hea
 
 ROOT = Path(__file__).resolve().parents[3]
 PROGRAMS = ROOT / "tests/clients/kms/sdks"
-ROLES_PAGE = (ROOT / "docs/manual/use/kms-roles.md").read_text()
+ROLES_PAGE = (ROOT / "docs/manual/use/kms.md").read_text()
 ISSUER, SUBJECT, SERVICE = "https://issuer.example", "system:serviceaccount:apps:signer", "strongroom-kms.hsm.svc"
 # Nothing of the caller's own settings.
 BASE_ENV = {"PATH": os.environ["PATH"], "HOME": os.getcwd(), "AWS_EC2_METADATA_DISABLED": "true", "NODE_PATH": os.environ["NODE_PATH"],
@@ -111,7 +111,7 @@ kms.create_alias(AliasName="alias/example", TargetKeyId=kms.create_key()["KeyMet
 assert_all_encrypt("env of servers", printed_by_env("prod"), kms)
 
 meanings = {"GATEWAY": f"{server}:8552", "/etc/strongroom": "prod", "/var/run/strongroom/token": "identity"}
-assert_all_encrypt("kms-roles.md", exports(block("export AWS_ROLE_ARN"), meanings), kms)
+assert_all_encrypt("kms.md", exports(block("export AWS_ROLE_ARN"), meanings), kms)
 rows = re.findall(r"^\| (`(?:AWS|NODE)_.*?) \| `(.*?)`", (ROOT / "docs/manual/operate/kubernetes.md").read_text(), re.M)
 table = "\n".join(f"export {name}={value}" for names, value in rows for name in re.findall(r"\w+", names))
 assert_all_encrypt("kubernetes.md", exports(table, meanings), kms)

@@ -159,7 +159,7 @@ def set_up_cluster():
     output = laptop(f"{printed('production', 'strongroom init')} {KIT} --admin-password-file admin-password --user-password-file user-password",
                     Path(RELEASED_PROGRAM).parent if RELEASED_PROGRAM else PROGRAMS)
     assert messages.SIGNATURE_VERIFIED in output, output
-    laptop(f"{printed('production', 'password of crypto_user')} <<< user-password; {printed('production', 'generate-symmetric')}")
+    laptop(f"CLOUDHSM_PIN={USER_PIN} {printed('production', 'key create')}")
     progress("`init` has signed")
 
 

@@ -1,9 +1,9 @@
-//! The manual's page on batches, in the C program `clients/batches.c`.
+//! The manual's examples of batches, in the C program `clients/batches.c`.
 
 use strongroom_tests::{LocalToken, Program, Region, Token, compile, manual_blocks, signal};
 
 pub(crate) fn signer(token: &dyn Token) -> Program {
-    token.scratch().write("manual.h", manual_blocks("use/batches.md", "c").concat());
+    token.scratch().write("manual.h", manual_blocks("use/clients.md", "c").concat());
     let program = compile("batches", token.scratch());
     token.program(program.to_str().expect("a path")).env("CLOUDHSM_PIN", token.pin())
 }

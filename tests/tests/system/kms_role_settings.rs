@@ -18,7 +18,7 @@ fn env_chart_and_pages_name_the_same_role_variables() {
         serde_json::from_slice(&env("shop").ok()).expect("JSON");
     let names: BTreeSet<&str> = printed.keys().map(String::as_str).collect();
     for (file, prefix) in [
-        ("docs/manual/use/kms-roles.md", "   export "),
+        ("docs/manual/use/kms.md", "   export "),
         ("docs/manual/operate/kubernetes.md", "| `"),
         ("deploy/helm/strongroom/templates/NOTES.txt", "- "),
     ] {

@@ -4,6 +4,9 @@
 //! 5958) whose public part is real, and whose private number names the key. Its layout is documented in
 //! `docs/manual/use/cloudhsm-cli.md`.
 //!
+//! For RSA the number is privateExponent, and the primes and CRT values are 0. For EC and Ed25519 it is privateKey, with
+//! zeros in front up to the key's length. ML-DSA has no zeros, so its key is too short for other software to load.
+//!
 //! The input may be any private key file that a program opens. Nothing is copied unless it is a reference.
 
 use der::asn1::{AnyRef, BitStringRef, OctetStringRef, UintRef};

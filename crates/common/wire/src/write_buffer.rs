@@ -2,6 +2,9 @@
 //!
 //! The long data of an encryption or decryption is not copied into the buffer. Protobuf allows fields in any order, so
 //! the data comes last in its frame, and is written from where it lies.
+//!
+//! Four copies of ours remain in a round trip, because a message owns its data and a batch arrives in one buffer. TLS adds
+//! eight. rustls's unbuffered interface copies too, and lacks the exporter that binds a login to its connection.
 
 use std::io::IoSlice;
 use std::mem;

@@ -12,7 +12,7 @@ use tokio_rustls::TlsAcceptor;
 const PORTS_ABOVE_API: u16 = 4;
 const IDLE_SECONDS: u64 = 30 * 60;
 
-/// The console's settings. `docs/manual/control-plane/region-console.md` explains them.
+/// The console's settings. `docs/manual/control-plane/control.md` explains them.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Settings {

@@ -1,4 +1,4 @@
-//! Makes a new store from the intact rows of a damaged one (`docs/manual/operate/salvage.md`).
+//! Makes a new store from the intact rows of a damaged one (`docs/manual/operate/recovery.md`).
 //!
 //! This module finds out which rows check; [`State::salvage`] decides what is safe to keep. The head must open,
 //! and every record that it counts must be accounted for. The new store goes on at the same place in the log,

@@ -2,7 +2,7 @@
 //!
 //! In: a token's parts. Out: its *approval data*, the bytes that approvers sign. They are made of the state, so a token
 //! of another cluster, user, key or service is another token. Layout, big-endian, as AWS CloudHSM's
-//! (`docs/manual/reference/quorum-rules.md`):
+//! (`docs/manual/use/approvals.md`):
 //!
 //! | offset | bytes | what |
 //! |---|---|---|

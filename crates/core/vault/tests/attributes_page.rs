@@ -68,7 +68,7 @@ const SOFTHSM2: &str = "
 ### Personality `softhsm2`, where it differs from `token`
 
 C_SetAttributeValue must not name CKA_TOKEN, CKA_PRIVATE, CKA_MODIFIABLE or CKA_DESTROYABLE; a copy may have the last two
-either way. [Differences from SoftHSM2](../develop/softhsm2-differences.md) has the other rules.
+either way. [Differences from SoftHSM2](../develop/softhsm2.md#differences-from-softhsm2) has the other rules.
 
 ";
 

@@ -1,8 +1,8 @@
 //! `--json` for the commands that don't declare it themselves.
 //!
 //! A command and its libraries report facts as they go, through [`set`], [`push`] and `Progress`. With `--json` they become
-//! one object, which [`finish`] prints, and all text goes to standard error. docs/manual/reference/scripts.md lists the
-//! members, and scripts rely on them.
+//! one object, which [`finish`] prints, and all text goes to standard error. Scripts rely on the members:
+//! see docs/manual/reference/scripts.md.
 
 use std::io::Write as _;
 use std::path::Path;

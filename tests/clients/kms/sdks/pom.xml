@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- AWS's SDK for Java, for docs/manual/use/kms-roles.md. -->
+<!-- AWS's SDK for Java, for docs/manual/use/kms.md. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>org.strongroom</groupId>

@@ -60,7 +60,7 @@ impl Subject {
     }
 }
 
-/// The functions that may answer CKR_FUNCTION_NOT_SUPPORTED: docs/manual/reference/functions.md says why.
+/// The functions that may answer CKR_FUNCTION_NOT_SUPPORTED: docs/manual/use/clients.md says why.
 const MAY_BE_MISSING: &[&str] = &["C_AsyncComplete", "C_AsyncGetID", "C_AsyncJoin"];
 
 /// Collects wrong codes, so that one run shows them all.

@@ -89,7 +89,7 @@ pub(crate) enum KeyCommand {
     Unshare(ShareArgs),
     /// Name the approvers of one key that has a quorum.
     SetApprovers(super::SetApproversArgs),
-    /// Limit a key's mechanisms, dates, networks and number of uses.
+    /// Limit a key's mechanisms, dates, networks and number of uses. Options that you omit stay unchanged.
     SetPolicy(PolicyArgs),
     /// Tag one key.
     Tag(TagArgs),

@@ -26,13 +26,14 @@ pub(crate) struct PolicyArgs {
     /// From this time on the key can only decrypt, verify and unwrap.
     #[arg(long, value_name = "TIME", value_parser = times::time, group = "policy")]
     pub(crate) expires: Option<u64>,
-    /// The networks (10.0.0.0/8) or addresses that may use the key, or `any`.
+    /// The networks (10.0.0.0/8) or addresses that may use the key, or `any`. A UNIX socket counts as 127.0.0.1.
     #[arg(long, num_args = 1.., value_name = "NETWORK", group = "policy")]
     pub(crate) client_networks: Vec<String>,
     /// How many more times the key may be used, or `none` for no limit.
     #[arg(long, value_name = "N", value_parser = uses, group = "policy")]
     pub(crate) max_uses: Option<u64>,
-    /// How often the key may be used per period, such as 1000/1h, or `none` for no limit.
+    /// How often the key may be used per period, such as 1000/1h, or `none` for no limit. A period begins with its first use, and
+    /// setting this restarts the count.
     #[arg(long, value_name = "N/PERIOD", value_parser = rate, group = "policy")]
     pub(crate) max_rate: Option<(u64, u64)>,
     #[command(flatten)]

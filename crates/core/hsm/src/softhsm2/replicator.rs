@@ -2,6 +2,9 @@
 //!
 //! A change locks the file, loads it again if its revision is new, applies the entry, and commits. Logins stay in this
 //! process's memory, so using a token never writes to it.
+//!
+//! Each request first opens the file and reads its revision, in three system calls. Without that, a key that another
+//! process has destroyed would stay usable.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

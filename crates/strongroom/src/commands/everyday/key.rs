@@ -98,7 +98,8 @@ pub(crate) struct CreateOptions {
     /// What it is for
     #[arg(long = "for", value_name = "PURPOSE")]
     purpose: KeyPurpose,
-    /// Its algorithm [default: p256, aes-256 or hmac-256]
+    /// Its algorithm. `sign` and `tls` take a curve, RSA or ML-DSA; `encrypt` and `wrap` AES or RSA; `mac` HMAC or AES
+    /// [default: p256, aes-256 or hmac-256]
     #[arg(long)]
     algorithm: Option<KeyAlgorithm>,
     /// The crypto users who must approve each use and each change of it

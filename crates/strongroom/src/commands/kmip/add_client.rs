@@ -45,10 +45,10 @@ pub(crate) struct AddOptions {
     /// Share objects with this group's other clients [default: a new group with the client's name]
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// Certify the key and alternative names of this signing request, and write no client.key
+    /// Certify the key and alternative names of this signing request (PEM, Base64 or DER), and write no client.key
     #[arg(long, value_name = "FILE")]
     csr: Option<PathBuf>,
-    /// Accept a certificate that the client already has, and write only ca.crt
+    /// Accept a certificate that the client already has (PEM, Base64 or DER; also in a chain or PKCS#7), and write only ca.crt
     #[arg(long, value_name = "FILE", conflicts_with_all = ["csr", "days"])]
     certificate: Option<PathBuf>,
     /// The new certificate's lifetime
