@@ -58,6 +58,7 @@ volumes:
   owner:
   kit:
 
+# Compose mounts these files with their modes, so the containers' user must be able to read them. Their directory's mode protects them.
 secrets:
   token:
     file: ./secrets/token

@@ -3,6 +3,8 @@
 //! They live in the virtual parts (a disk that lies, peers that forget) and in the thin layer between engine and node,
 //! so the product has no trace of them. One exception is `early-ack`. It can't be injected from outside, so it is a
 //! feature of the cluster crate and needs its own build. Some switch off a guard of the vault.
+//!
+//! The checks can't find equal election time-outs, which the pre-vote and the network's jitter hide.
 
 use strongroom_vault::Command;
 use strongroom_vault::guard::{self, AttackGuard};

@@ -15,6 +15,7 @@ pub(crate) const COMMAND: &str = "cargo xtask released";
 /// The directory in `target` that keeps the programs.
 pub(crate) const DIRECTORY: &str = "released";
 /// Names a directory with `VERSION/bin.tar.xz`, an archive of a directory `bin`, or with that `VERSION/bin` itself.
+/// A relative path starts at the repository's root.
 const VARIABLE: &str = "STRONGROOM_RELEASED";
 
 /// `cargo xtask released VERSION…`: prints the directory of each release's programs.

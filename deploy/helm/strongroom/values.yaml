@@ -12,6 +12,7 @@ image:
   pullSecrets: []
 
 # 3, or 5 to survive the loss of two. Run `strongroom add` after you raise it, and `strongroom leave` before you lower it.
+# The chart takes 1, or 3 to 28.
 replicas: 3
 
 # It is part of the servers' names.

@@ -1,6 +1,15 @@
 """Runs the layouts and commands of the sites in docs/manual/operate/servers.md, with 40 ms between the sites. Needs root.
 
 The owner and the application are at a site that survives. The application keeps the client.json that `init` wrote.
+
+Measured with all servers on 2 busy cores of a 2 GHz Xeon. The pause is the longest time between two new keys when a site
+without the majority is lost; no call failed.
+
+    layout            pause   recover   add of site a
+    three sites       0.8 s
+    two and one       0.1 s       7 s            13 s
+    three and two     0.4 s      14 s            21 s
+    three and three   0.4 s      12 s            19 s
 """
 
 import contextlib

@@ -2,6 +2,7 @@
 and the archive must verify and have every use of a key.
 
 Environment, beside that of harness/servers.py: SOAK_SECONDS. The load keeps a fixed number of keys, so growth is a leak.
+STRONGROOM_SOAK_SECONDS sets it through xtask. A run of 30 minutes takes at most 7 GiB of disk.
 """
 
 import collections

@@ -2,6 +2,7 @@
 //! no container engine is needed (<https://github.com/opencontainers/image-spec>, `image-layout.md`).
 //!
 //! One layer has the program, the C library's files that it is linked with, and CA certificates: no shell, no packages.
+//! The C library comes from the build machine, or with `--all` from the toolchain.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,4 +1,6 @@
 //! Builds and packs the last commit from nothing in two folders, and compares the packages.
+//!
+//! Both builds share `CARGO_HOME`, because its path is in panic messages.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,7 @@
 //! A software bill of materials in CycloneDX 1.6: the crates that are compiled for a package, as Cargo.lock has them.
 //!
+//! AWS-LC and SQLite appear as `aws-lc-sys` and `libsqlite3-sys`.
+//!
 //! It has no time and no serial number, so one commit always gives the same bytes. Names, versions and SPDX expressions
 //! are plain ASCII, for which Rust's `{:?}` is JSON.
 

@@ -156,7 +156,7 @@ pub fn environment_login() -> Result<Option<EnvironmentLogin>, String> {
     Ok(login.map(|(user, role, password)| (user, role.wire(), password.as_bytes().to_vec().into())))
 }
 
-/// The login in `PREFIX_ROLE` and `PREFIX_PIN`.
+/// The login in `PREFIX_ROLE` and `PREFIX_PIN`. Unlike a command line, they are hidden from other users' processes.
 fn of_environment(prefix: &str) -> Result<Option<Login>> {
     credentials(
         prefix,

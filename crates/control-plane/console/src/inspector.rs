@@ -19,6 +19,7 @@ pub trait ClusterInspector: Send + Sync {
     fn folder(&self, cluster_id: &str) -> ClusterFolder;
 
     /// Verifies an exported audit log, as `strongroom audit verify` does. This may take long.
+    /// It checks one file alone; only that command also compares the files with each other.
     ///
     /// # Errors
     /// The first fault, with its position.

@@ -14,6 +14,7 @@
 //! [`StandaloneConsole`] serves the pages that need no control plane, for a cluster of servers; `auditor` is its login.
 //!
 //! A live page is an ordinary page: `server` renders it again twice a second, and `assets/console.js` merges the result.
+//! Without scripts, the viewer reloads the page instead.
 
 #![forbid(unsafe_code)]
 

@@ -25,6 +25,7 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
     // The HSMs are upgraded even if an API does not come back.
     let mut failures = Vec::new();
     if let Some((_, description)) = &own {
+        // Unlike a server, a running region tests its token only here, before an HSM is stopped.
         supervisor::check_seal(&description.seal)?;
         // A gateway logs in when it starts.
         RegionExecutor::new(region, progress).run(Command::ResumeRestarts)?;

@@ -25,7 +25,8 @@ use crate::{Peer, TransportError, lock};
 const DISTANT: Duration = Duration::from_millis(25);
 /// How often to look for peers whose measurement is due.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// A measurement is repeated after this long, which is before an idle connection closes.
+/// A measurement is repeated after this long, which is before an idle connection closes. If the leader fails before the
+/// followers notice a longer round trip, the election takes longer: 2.6 s at 200 ms in the simulation.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 /// It is repeated after this long if it had no answer, or if requests take much longer.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -213,7 +213,7 @@ impl Engine {
         self.log_full.load(Ordering::Acquire)
     }
 
-    /// Records key uses as the cluster's policy says now.
+    /// Records key uses as the cluster's policy says now. Housekeeping calls it, so all HSMs follow within a second.
     pub(crate) fn follow_audit_policy(&self) {
         let policy = self.replicator.state().read().audit_policy();
         self.uses.set_counted(policy == AuditPolicy::Counted);

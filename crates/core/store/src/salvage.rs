@@ -253,6 +253,9 @@ impl DamagedStore {
     }
 
     /// Loads the intact records. Returns them with the hashed keys of the damaged ones.
+    ///
+    /// One checksum covers all records, but not audit records, the log or keys' contents. Once a record is damaged, only the
+    /// others' seals and their number can be checked, so somebody with an older copy could have swapped in older ones.
     fn records(&self) -> Result<(State, HashSet<Vec<u8>>), Error> {
         let (mut state, mut tally) = (State::new(), MultisetHash::default());
         let (mut seen, mut damaged) = (HashSet::new(), HashSet::new());

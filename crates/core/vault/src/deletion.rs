@@ -1,7 +1,7 @@
 //! Deleted keys and users, which the cluster keeps for a waiting period (from level 4 on).
 //!
 //! A deleted key leaves all live tables, so no search, use or limit has to know of it. Only its sealed blob stays where
-//! it was. Its period is fixed at the deletion, and ends by [both clocks](crate::clock).
+//! it was. Its period is fixed at the deletion, and ends by [both clocks](crate::clock). Backups include it.
 //!
 //! Each owner's deleted keys are bounded. At the bound, the one that has lived for the shortest time goes first, so a
 //! program that makes and deletes keys in a loop displaces only its own. From level 5 on, a key whose deletion needed

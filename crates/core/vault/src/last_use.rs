@@ -2,6 +2,7 @@
 //!
 //! Each HSM reads the uses from its own audit log, and reports them in batches. The state has how far each log is
 //! reported. Whatever may have lost a use leaves a [`CoverageGap`], and no key counts as unused before the last gap's end.
+//! Times come from the HSMs' clocks. A report triggers no backup.
 
 use std::collections::BTreeMap;
 

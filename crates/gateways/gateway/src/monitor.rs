@@ -57,6 +57,7 @@ impl Monitor {
     }
 
     /// The answer of the metrics port for `path`. The method does not matter: load balancers use GET, HEAD or OPTIONS.
+    /// `/ping` answers 200 while an HSM serves the gateway, and otherwise 503 with the cause.
     pub fn page(&self, path: &str) -> Response<Full<Bytes>> {
         match (path, self.outage()) {
             ("/ping", None) => text_response(200, "pong\n"),

@@ -1,7 +1,10 @@
 //! Events of key use, one line each in CloudTrail's form, in files of the owner's.
 //!
 //! An event has only the members of [`SHOWN`], so no plaintext can reach a file. The HSMs' audit log is the signed
-//! record of each use; events add who asked, and with which context.
+//! record of each use; events add who asked, and with which context. The control plane does not get them.
+//!
+//! A role's token exchange has the identity type `WebIdentityUser`, and its calls have `AssumedRole`. Both name the
+//! role, the session, the issuer and the subject.
 
 use std::cell::{OnceCell, RefCell};
 use std::sync::Arc;

@@ -9,7 +9,8 @@ use crate::account::Account;
 use crate::server::Gateway;
 use crate::{lock, stored_keys};
 
-/// How often all keys are read. While there is a warning it is more often, so that a fix shows soon.
+/// How often all keys are read. While there is a warning it is more often, so that a fix shows soon. An emulator
+/// always has the short interval, so `status` warns of a new policy after about a minute.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(3600);
 const REVIEW_INTERVAL_WITH_FINDINGS: Duration = Duration::from_secs(60);
 

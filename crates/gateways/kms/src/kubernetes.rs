@@ -192,6 +192,7 @@ fn answer(gateway: &Gateway, key: &str, path: &str, body: &[u8]) -> Result<Vec<u
     Ok(result?.encode_to_vec())
 }
 
+/// The API server asks once a minute, and can go on encrypting under the former `key_id` for three minutes.
 fn status(gateway: &Gateway, key: &str) -> Result<StatusResponse> {
     let key_id = encrypt(gateway, key, b"healthz", &mut RequestEvent::begin())?.id;
     Ok(StatusResponse { version: "v2".to_owned(), healthz: "ok".to_owned(), key_id })

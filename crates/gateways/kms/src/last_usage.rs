@@ -133,6 +133,7 @@ impl UsageTracker {
         let answer = if is_shared { None } else { ask_hsms(attempt.cluster, &handles)? };
         let (activities, start_ms) = match answer {
             Some((activities, now_ms)) => {
+                // Tracking starts at the end of the last gap, or now while an HSM does not answer.
                 let starts = activities.iter().map(|it| it.covered_since_ms.unwrap_or(now_ms));
                 let start_ms = starts.max().unwrap_or_default();
                 (activities, start_ms)

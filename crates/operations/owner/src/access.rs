@@ -53,6 +53,7 @@ pub(crate) fn list(
     section(("issuers", "`cloudhsm-cli user issuer remove`"), |it| &it.issuers);
     section(("bindings", "`cloudhsm-cli user binding remove`"), |it| &it.bindings);
 
+    // Listing the gateways' clients needs their users' logins, even in a dry run. No other dry run logs in.
     // Another copy of the directory may have added gateways.
     let leader = state.leader().map(|it| &it.status);
     let login = |kind: GatewayKind| {

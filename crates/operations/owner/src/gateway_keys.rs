@@ -1,4 +1,7 @@
 //! Enrols the keys with which the servers' gateways log in, so that nobody can lock the gateways out.
+//!
+//! Only the kit enrols a key, in `init`, `add`, `replace`, `restore` and `renew`. The key ends with its server's membership.
+//! The user's password is for the commands of the kit and of a `gateways` credential.
 
 use strongroom_client::{Call as _, Client};
 use strongroom_description::GatewayKind;

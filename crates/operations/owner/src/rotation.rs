@@ -1,4 +1,8 @@
 //! `strongroom kit rotate`: opens the kits, and carries out the steps that only a rotation has.
+//!
+//! The cluster gets a new `customerCA`, cluster key, masking key, backup key, gateway passwords, and KMS and KMIP CAs. The
+//! gateways restart one by one, and backups go on. Until `--finish`, the KMS gateways are valid under both CAs. KMIP clients
+//! keep their certificates.
 
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};

@@ -22,7 +22,8 @@ pub struct MemberTarget {
 pub enum MemberStep {
     /// Send the cluster a request through one member.
     Request { via: MemberTarget, request: ClusterRequest },
-    /// Tell a member where these others have moved.
+    /// Tell a member where these others have moved. An HSM announces its new address through the log, which it can't do if
+    /// all have moved at once.
     UpdateAddresses { to: MemberTarget, moved: Vec<MemberTarget> },
     /// Say that these members have the cluster's state.
     ConfirmReady(Vec<MemberTarget>),

@@ -379,7 +379,7 @@ pub fn has_moved(status: &StatusReply, other: &HsmDescription) -> bool {
 }
 
 /// The ids of the members that know none of the current voters. They were away while all others were replaced, so they
-/// admit no caller.
+/// admit no caller. `up` gives them the list of the new members.
 pub fn with_outdated_membership<'a>(statuses: &[&'a StatusReply]) -> Vec<&'a str> {
     let is_current = |status: &&&StatusReply| {
         is_member(status) && !status.witness && status.cut_off_ms == 0 && !status.leader.is_empty()

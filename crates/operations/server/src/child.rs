@@ -19,7 +19,7 @@ pub(crate) struct SupervisedChild {
     program: &'static str,
     child: Option<Child>,
     backoff: Backoff,
-    /// The description of a crash that nobody has asked for yet.
+    /// The description of a crash that nobody has asked for yet. A process that was killed leaves none.
     crash: Option<String>,
 }
 

@@ -19,7 +19,7 @@ use crate::{Appliance, ServerSettings, lock, mounts};
 
 /// It sorts after the names of all backups and audit logs.
 pub(crate) const LAST_NAME: &str = "~";
-/// The time for a small request.
+/// The time for a small request. Storage that takes longer counts as hanging.
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// During a transfer or a long listing, a small request is sent this often.
 const PING_INTERVAL: Duration = Duration::from_secs(5);

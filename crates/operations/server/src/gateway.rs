@@ -101,6 +101,7 @@ pub(crate) fn supervise(server: &ServerSupervisor, kind: GatewayKind) {
         (lock(&server.gateway_processes[kind as usize]), ServerTask::of_gateway(kind));
     let sample = server.sample();
     let status = sample.as_ref().map(|sample| &sample.status);
+    // A fenced copy serves nobody, so its gateways stop.
     if status.is_some_and(|status| status.is_copy) {
         stop(server, &mut process, kind);
     } else if let Some(claimed) = server.claimed()

@@ -14,6 +14,8 @@ use crate::commands::arguments::{hex_bytes, read_ca};
 #[derive(Subcommand)]
 pub(crate) enum AttestCommand {
     /// Check what `cloudhsm-cli key attest` wrote, and print its claims as JSON
+    ///
+    /// It fails if the evidence is invalid, or does not fit --nonce, --public-key, --cluster-key or --made-inside.
     Verify {
         /// The evidence
         file: PathBuf,
@@ -29,7 +31,7 @@ pub(crate) enum AttestCommand {
         /// Fail unless the cluster signed with this key: the `cluster-key-sha256` that its owner has told you
         #[arg(long, value_name = "HEX", value_parser = hex_bytes)]
         cluster_key: Option<Box<[u8]>>,
-        /// Fail unless the key was made in an HSM and was never extractable
+        /// Fail unless the key was made in an HSM and was never extractable. An unwrapped key fails, even from this cluster
         #[arg(long)]
         made_inside: bool,
     },

@@ -28,6 +28,8 @@ use crate::commands::arguments::{ClusterOptions, Target};
 #[derive(Subcommand)]
 pub(crate) enum BackupCommand {
     /// Back up a cluster now
+    ///
+    /// With --json: `backups`, as in `backup list`. In a region each has only `name`, the backup's id.
     Create {
         /// The cluster [default: the one of `up`, or the only one]
         #[arg(value_name = "cluster-…")]
@@ -36,8 +38,12 @@ pub(crate) enum BackupCommand {
         region: ClusterOptions,
     },
     /// List the backups that a cluster's servers keep, oldest first
+    ///
+    /// With --json: `backups`, each with `name`, `made`, `bytes`, `location`, `servers`.
     List(ClusterOptions),
     /// Copy a backup from a cluster's servers into a file
+    ///
+    /// With --json: `file`, `name`, `bytes`, `location`.
     Fetch {
         #[command(flatten)]
         backup: BackupOptions,
@@ -46,6 +52,10 @@ pub(crate) enum BackupCommand {
         out: PathBuf,
     },
     /// Show a backup's cluster, and who can open it
+    ///
+    /// With --json: `location`, `cluster-id`, `made`, `age-seconds`, `version`, `level` (which an HSM must support to restore
+    /// it), `users`, `objects`; `opened-by`, with `kit`, `region`, `security-domain` (`threshold`, `holders`). With --shares:
+    /// `shares`, each with `file`, `holder-key`.
     Show {
         #[command(flatten)]
         backup: BackupOptions,
@@ -54,14 +64,30 @@ pub(crate) enum BackupCommand {
         shares: Option<PathBuf>,
     },
     /// List the keys and users that a restore would bring back or lose
+    ///
+    /// With --json: `location`, `cluster-id`, `made`, `age-seconds`, `version`, `level`, `changes` (their number), `differences`
+    /// (may list only some).
     Compare(BackupOptions),
     /// Test a backup: restore it into a temporary cluster, and report its age and the time taken
+    ///
+    /// It fails if the backup does not restore, or the restored state differs from it. With --json: the members of
+    /// `backup compare`, and `good`, `of-this-cluster`, `users`, `objects`, `scheduled-deletions`, `duration-ms`. If the cluster
+    /// is down, `changes` is `null`, and so is `of-this-cluster` for a backup with the cluster's id.
     Drill(BackupOptions),
     /// Show which backups have a key
+    ///
+    /// With --json: `backups` as in `backup list`, but newest first and with their `keys` as in `backup rescue`; `unmatched`
+    /// (names that no backup has); `complete` (all backups were read).
     Find(FindOptions),
     /// Bring single keys back from a backup, as they were then
+    ///
+    /// It fails if the backup lacks a key, a key can't come back, or a key is only deleted and needs `undelete`. With --json:
+    /// `location`, `dry-run`, `rescued`, `unmatched`, `changes-appliance-history`; `keys`, each with `key-reference`, `label`,
+    /// `class`, `owner`, `version`, `was-deleted`, `present-key-reference`, `notes`, `in-cluster`.
     Rescue(RescueOptions),
     /// Give a restoring HSM the key holders' shares. Without shares, print the key to seal them to
+    ///
+    /// With --json: `public-key` and its `fingerprint`; with shares, `given`, `needed`.
     Share {
         /// Shares, each sealed to this HSM's key
         #[arg(value_name = "FILE")]

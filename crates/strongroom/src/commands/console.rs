@@ -30,7 +30,8 @@ pub(crate) struct ConsoleOptions {
     /// Sign in as this user of the region file, or with this access key's id [default: the key of `strongroom env`]
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// For a cluster of servers: the loopback address on which to serve the console [default: a free port of 127.0.0.1]
+    /// For a cluster of servers: the loopback address on which to serve the console, as for an `ssh -L` tunnel
+    /// [default: a free port of 127.0.0.1]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
     /// For a cluster of servers: log in as this auditor, which adds the pages of keys, users and audit records

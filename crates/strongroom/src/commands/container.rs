@@ -35,6 +35,9 @@ pub(crate) struct ContainerOptions {
 #[derive(Subcommand)]
 enum ContainerCommand {
     /// Succeed if the container's region is ready, or its server is live
+    ///
+    /// For a region it runs `status --ready`. A server is asked for /live, not /ready, because a restart brings no majority
+    /// back.
     Health {
         /// The server's --metrics
         #[arg(long, value_name = "IP:PORT", default_value_t = (Ipv4Addr::LOCALHOST, PORT_MONITORING).into())]

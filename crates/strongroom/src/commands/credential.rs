@@ -18,6 +18,8 @@ use super::{print, progress};
 #[derive(Subcommand)]
 pub(crate) enum CredentialCommand {
     /// Write a directory that one person uses as --dir, for 400 days. It needs the kit
+    ///
+    /// With --json: `name`, `role`, `expires`, `directory`.
     Add {
         /// The person's name in the audit log
         name: String,
@@ -31,6 +33,8 @@ pub(crate) enum CredentialCommand {
         cluster: ClusterOptions,
     },
     /// List the credentials, and the holders of the kit
+    ///
+    /// With --json: `holders`, `threshold`; `credentials`, each with `name`, `role`, `expires`.
     List {
         #[command(flatten)]
         cluster: ClusterOptions,
@@ -38,7 +42,9 @@ pub(crate) enum CredentialCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Revoke a credential on all servers. It needs the kit
+    /// Revoke a credential on all servers. It needs the kit. For the role `gateways`, it also changes the gateways' passwords
+    ///
+    /// With --json: `name`; `unconfirmed-servers`, those that did not respond.
     Revoke {
         /// Its name; or `shared` for all copies of the operator.key and viewer.key that `init` and `renew` have written
         name: String,

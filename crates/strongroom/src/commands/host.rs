@@ -20,12 +20,16 @@ pub(crate) enum HostCommand {
     /// On the host: run HSMs for the control plane that has enrolled it
     Run(HostOptions),
     /// On the host: print a token that enrols it, once and within 15 minutes
+    ///
+    /// With --json: `token`, which is a secret.
     Token {
         /// The agent's directory
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
     /// On the control plane's machine: enrol a host or note its new address. Its token is read from the standard input
+    ///
+    /// With --json: `name`, `address`, `zone`, `hsms-max`.
     Add {
         /// A name for the host
         name: String,
@@ -33,6 +37,8 @@ pub(crate) enum HostCommand {
         region: RegionOptions,
     },
     /// On the control plane's machine: list the enrolled hosts
+    ///
+    /// With --json: `hosts`, each with `name`, `address`, `zone`, `hsms-max`, `hsms`, `running`, `problem`.
     List {
         #[command(flatten)]
         region: RegionOptions,

@@ -51,7 +51,8 @@ enum ImportSource {
         /// Files, or directories to search
         #[arg(required = true, value_name = "PATH")]
         paths: Vec<PathBuf>,
-        /// The label, if there is one key [default: its name in a key store, else its file's name]
+        /// The label, if there is one key [default: its name in a key store, else its path below the directory, without
+        /// the extension]
         #[arg(long)]
         label: Option<String>,
         /// The CKA_ID, if there is one key [default: a hash of the public key]

@@ -19,8 +19,12 @@ use super::{json_output, print, print_result, progress};
 #[derive(Subcommand)]
 pub(crate) enum KitCommand {
     /// Check that a kit or one holder's share opens. It needs no cluster, and no other holder
+    ///
+    /// With --json: `kit-id`, `cluster-id`, `holders`, `threshold`; for a share, `holder`.
     Check(OneFile),
     /// Give a kit or a share a new passphrase. Copies of the file keep the old one
+    ///
+    /// With --json: `file`.
     Passphrase {
         #[command(flatten)]
         file: OneFile,
@@ -29,6 +33,8 @@ pub(crate) enum KitCommand {
         new_passphrase_file: Option<PathBuf>,
     },
     /// Write the same kit for new holders. That revokes nothing: see `kit rotate`
+    ///
+    /// With --json: `kit` (the file), `kit-id`; `shares`, each with `holder`, `file`.
     Split {
         /// The new file. Each share is written beside it, as FILE.NAME.share
         #[arg(long, value_name = "FILE")]
@@ -41,6 +47,8 @@ pub(crate) enum KitCommand {
     /// The old kit then adds no server, signs no key and opens no new backup. The command first lists the ways in that it
     /// does not replace, such as servers' disks, admins and a security domain. If it is interrupted, repeat it. Hand out
     /// the new client files, and then run it with --finish and the new kit.
+    /// With --json: `region`, `cluster-id`, `client-config`, `hsms`; `backups` if it made one. The run that writes the new kit
+    /// adds the members of `kit split`.
     Rotate {
         /// The new kit's file. Each share is written beside it, as FILE.NAME.share
         #[arg(long, value_name = "FILE", required_unless_present_any = ["finish", "dry_run"])]

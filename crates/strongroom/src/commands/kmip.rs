@@ -59,10 +59,16 @@ pub(crate) enum KmipCommand {
     #[command(subcommand)]
     Client(ClientCommand),
     /// Replace the CA and the gateways' certificates, in two steps. For servers, `kit rotate` does that
+    ///
+    /// With --json: `file`, `finished`.
     RotateCa(RotateOptions),
     /// List the destroyed objects that can still be brought back
+    ///
+    /// It prints a JSON list, with `id`, `group`, `names`, `state`, `deleted`, `kept-until`.
     ListDeleted,
     /// Bring a destroyed object back, with its id, names and former state
+    ///
+    /// It prints JSON: `id`, `group`, `names`, `state`.
     Undelete {
         /// Its Unique Identifier
         id: String,
@@ -75,10 +81,16 @@ pub(crate) enum KmipCommand {
 #[derive(Subcommand)]
 pub(crate) enum ClientCommand {
     /// Add a client, and write its client.crt, client.key and ca.crt
+    ///
+    /// With --json: the client as in `kmip client list`, `directory`, and `settings` (the text for --for).
     Add(AddOptions),
     /// List the clients
+    ///
+    /// It prints a JSON list, with `name`, `group`, `may-fetch`, `certificate-sha256`, `expires`, `product`.
     List,
     /// Remove a client. Running gateways refuse it at once. Its group's objects stay
+    ///
+    /// It prints the client, as in `kmip client list`.
     Remove {
         /// The client's name
         name: String,

@@ -76,15 +76,24 @@ pub(crate) enum Command {
     ///
     /// A new server waits until `init`, `add`, `replace` or `restore` claims it. From then on it needs no other machine
     /// to start.
+    /// With --check and --json: `seal`, `disk-protection`, `seal-needs`, `destination`, `can-delete-backups`, `on-own-disk`.
+    /// With --check-seal: `seal`. Both checks exit with 1 if something does not work.
     Server(Box<server::ServerArguments>),
     /// Make a cluster of running servers
     ///
     /// Writes DIR/recovery-kit, to be kept offline, and DIR/client.json for clients. Creates `admin`, `crypto_user` and a
     /// first backup. You can repeat it after an interruption. With a kit and no DIR, it rebuilds DIR.
+    /// With --json: `region`, `cluster-id`, `client-config`, `hsms`, `kit`; `backups` if it made one; for a new kit, `kit-id`,
+    /// `shares`.
     Init(servers::InitOptions),
     /// Add servers to a cluster, or tell it where its servers have moved
+    ///
+    /// With --json: `region`, `cluster-id`, `client-config`, `hsms`.
     Add(servers::AddOptions),
     /// Make a cluster of empty servers from a backup
+    ///
+    /// With --json: the members of `init`, and `restored-from`, with `location`, `users`, `objects`, `cluster-id`, `made`,
+    /// `age-seconds`, `version`, `level`. A repeated run lacks the members of the steps that it skips.
     Restore(servers::RestoreOptions),
     /// Prepare and manage appliances: virtual machines that run a server, and that nobody can log in to (a preview)
     #[command(subcommand)]
@@ -92,14 +101,23 @@ pub(crate) enum Command {
     /// Print the recent log of a server, its HSM and its gateways
     ///
     /// A server keeps the last 1000 lines of each in memory, since its last start. An appliance adds those of its system.
+    /// With --json: an object on each line, with `text` and `source` (`server`, `hsm`, `kms`, `kmip` or `system`).
     Logs(logs::LogsOptions),
     /// Create or restart a region on this machine
     ///
     /// A new region gets its HSMs, the owner's CA, an admin, a crypto user and example keys, and makes a test signature.
+    /// A KMS emulator starts without KMS keys. `up` returns when all HSMs have caught up and the APIs answer.
+    /// With --json: `region`, `cluster-id`, `client-config`, `hsms`; `api`, `kms`, `kmip`, each with `endpoint`, `running`.
     Up(up::UpOptions),
     /// Stop the region. Its keys stay in its directory
+    ///
+    /// With --json: `region`; `stopped`, the ids of the HSMs that were running.
     Down(RegionOptions),
     /// Show the state of the region and its HSMs
+    ///
+    /// With --json: `region`, `cluster-id`, `leader`, `level`, `backups`, `hsms`, `api`, `clusters`, `problems` and more. A
+    /// cluster that has had an appliance adds `appliances`, with `appliances-only`, `was-on-ordinary-server`, `approved-images`,
+    /// `verified`, `ordinary`.
     Status {
         #[command(flatten)]
         region: ClusterOptions,
@@ -116,6 +134,10 @@ pub(crate) enum Command {
     /// Print a link that signs you in to the web console; for a cluster of servers, also serve it
     Console(console::ConsoleOptions),
     /// Restart the HSMs one by one with the installed version, without downtime
+    ///
+    /// It begins only if all HSMs serve and all gateways answer, and servers allow one upgrade at a time. --raise fails while
+    /// some HSMs run an older version than others. With --json: `restarted`, each with `hsm-id`, `version`, `previous-version`;
+    /// `clusters`, each with `cluster-id`, `level`, `highest-level`.
     Upgrade {
         #[command(flatten)]
         region: ClusterOptions,
@@ -129,8 +151,14 @@ pub(crate) enum Command {
         plan: PlanOptions,
     },
     /// Replace a failed HSM or server. The new one gets the keys from the others
+    ///
+    /// With --json: `region`, `cluster-id`, `client-config`, `hsms`.
     Replace(servers::ReplaceOptions),
     /// Let HSMs continue from older copies of their disks, and lose the newer changes
+    ///
+    /// It prints how many log entries you give up. An entry holds one or more changes.
+    ///
+    /// With --json: `hsms`, each with `hsm-id`, `last-log`, `older-by` (in log entries).
     AcceptLoss {
         /// The HSMs that `up` or `status` has named
         #[arg(value_name = "hsm-…", required = true)]
@@ -145,12 +173,20 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Credential(credential::CredentialCommand),
     /// Unlock a locked-out admin with customerCA's key, or reset its password with the kit
+    ///
+    /// With --json: `name`, `password-reset`; with --replace-key, `key`; while a signature is missing, `statement`.
     Unlock(unlock::UnlockOptions),
     /// Confirm that the clocks are right, which releases the deletions on hold
+    ///
+    /// With --json: `time`.
     ConfirmClock(ClusterOptions),
     /// Remove one HSM cleanly. It destroys its secrets and signs a receipt
+    ///
+    /// With --json: `region`, `cluster-id`, `client-config`, `hsms`.
     Leave(servers::LeaveOptions),
     /// Destroy one HSM's secrets at once, as a tamper switch does
+    ///
+    /// With --json: `hsm-id`, `receipt` (the file).
     Zeroise {
         /// The HSM to zeroise, or its server's name
         #[arg(value_name = "hsm-…")]
@@ -162,33 +198,51 @@ pub(crate) enum Command {
         force: bool,
     },
     /// Rebuild a cluster from its surviving HSMs after the majority is lost
+    ///
+    /// With --json: `recovered`, `survivors`; while signatures are missing, `statement` (the file to sign) and `threshold`.
     Recover(recover::RecoverOptions),
     /// Rescue the keys and users from a single HSM's or local token's damaged store
+    ///
+    /// With --json: `dry-run`, `intact`; the `objects` and `users` that are kept; `lost`, each with `what`, `label`;
+    /// `damaged-store` (its new path).
     Salvage(salvage::SalvageOptions),
     /// Find out why programs on this machine can't use their keys
     ///
-    /// Checks name resolution, ports, security group, certificates, clock, version, login, key availability
+    /// Checks name resolution, ports, security group, certificates, clock, version, login, key availability.
+    /// With --json: a list, with `part`, `verdict` (`ok`, `warn`, `FAIL` or `unknown`), `what`, `remedy`. The `notes` of
+    /// `key availability` are problems as in `status`.
     Doctor(doctor::DoctorOptions),
     /// Renew the certificates of customerCA and of clusters, without a restart
     ///
     /// Keys stay the same. With --key, a cluster's certificate is renewed only if it expires within 90 days. On
     /// servers, it also unlocks the gateways' users and restarts the gateways that have failed.
+    /// With --json: `certificates`, each with `name` (a file or a cluster's id), `renewed`, `expires`.
     Renew(renew::RenewOptions),
     /// Print the variables for using the region: eval "$(strongroom env)"
+    ///
+    /// With --json: an object of variables, with the region's passwords.
     Env(up::EnvOptions),
     /// List all keys: how strong each is, who may use it, and when it was last used
     ///
-    /// It needs an admin or an auditor: set CLOUDHSM_ROLE and CLOUDHSM_PIN.
+    /// It needs an admin or an auditor: set CLOUDHSM_ROLE and CLOUDHSM_PIN. The column NEXT shows what is scheduled, such as a
+    /// rotation. The list lacks KMS's tags and policies, and KMIP's dates, which belong to the gateways.
+    /// With --json: `time`, `keys`, `gaps`.
     Keys(keys::KeysOptions),
     /// Export, verify and search the audit logs of HSMs
     #[command(subcommand)]
     Audit(audit::AuditCommand),
     /// Make a report for a PCI DSS or HIPAA review from exported audit logs
+    ///
+    /// The report is one HTML file without scripts, laid out for printing. It lists missing records first.
+    ///
+    /// With --json: `cluster_id`, `from`, `until`, `sections`.
     Report(report::ReportOptions),
     /// Check a key's attestation
     #[command(subcommand)]
     Attest(attest::AttestCommand),
     /// Import keys and certificates from SoftHSM2, from files or from AWS CloudHSM
+    ///
+    /// It fails if an object is refused or the source is empty. With --json: `cluster-id`, `applied`, `objects`.
     Import(import::ImportOptions),
     /// Manage tokens as SoftHSM2's tool does, for libstrongroom_softhsm2.so
     #[command(name = softhsm2_util::NAME)]
@@ -208,6 +262,9 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Host(host::HostCommand),
     /// Print a script that completes commands and options in your shell
+    ///
+    /// For bash, add `source <(strongroom completions bash)` to `~/.bashrc`. The packages install scripts for bash, zsh
+    /// and fish, which a new shell loads by itself. For that, bash needs the package `bash-completion`.
     Completions {
         /// The shell
         shell: clap_complete::Shell,
@@ -219,6 +276,8 @@ pub(crate) enum Command {
     #[command(hide = true)]
     SelfTest,
     /// Print the version
+    ///
+    /// With --json: `version`.
     Version,
     /// Run a region that is reachable from outside its container
     ///

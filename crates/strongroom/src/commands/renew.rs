@@ -20,7 +20,7 @@ pub(crate) struct RenewOptions {
     /// customerCA's private key. If it is encrypted: --key <(openssl pkey -in customerCA.key)
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// With --key: for how many days from now the certificates are valid
+    /// With --key: for how many days from now the certificates are valid. It never shortens their lives
     #[arg(long, default_value_t = 3652, value_parser = clap::value_parser!(u32).range(1..=36_525))]
     days: u32,
     /// Install certificates that you renewed elsewhere: customerCA's, a cluster's, or both

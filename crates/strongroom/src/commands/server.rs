@@ -92,7 +92,8 @@ pub(crate) struct ServerOptions {
     /// While you change --seal: the kms, command or pkcs11 seal that the HSM has now
     #[arg(long, value_name = "SEAL")]
     previous_seal: Option<SealSetting>,
-    /// The time between two checks that the seal would still open, or `off`
+    /// The time between two checks that the seal would still open. With `off`, the server checks only before a restart and
+    /// after a move to another seal, and for `doctor` once such a check has failed
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = interval_or_off)]
     seal_check_every: Duration,
 }

@@ -19,6 +19,7 @@ pub(crate) enum ServerCommand {
     ///
     /// It tries the seal and the backup destination as the service, stores the options in /etc/default/strongroom-server,
     /// and prints the server's fingerprint. You can repeat it: options that you leave out keep their values.
+    /// With --json: `seal`, `fingerprint`, `cluster-id`, `hsm-id`, `running`, and `token-file` until the server is claimed.
     Setup {
         #[command(flatten)]
         options: GivenOptions,
@@ -32,6 +33,7 @@ pub(crate) enum ServerCommand {
     /// Give this machine's HSM a new seal key or another seal
     ///
     /// A running HSM takes it also if its present seal no longer opens. For another seal, the service is restarted.
+    /// With --json: the members of `server setup`; with --now or --no-restart, `seal`, `needs-restart`.
     Reseal {
         /// The new seal [default: the packaged service's present one]
         #[arg(long, value_name = "SEAL")]

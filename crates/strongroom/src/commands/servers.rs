@@ -32,7 +32,7 @@ use super::{json_output, progress};
 #[derive(Args)]
 pub(crate) struct NewClusterOptions {
     /// The servers' DNS names or IP addresses. NAME:PORT if they don't listen on port 2226; NAME=ADDRESS if this machine
-    /// reaches a server at another address than its name's
+    /// reaches a server at another address than its name's. The KMS certificate gets that address too
     #[arg(value_name = "SERVER", required = true)]
     servers: Vec<ServerLocation>,
     /// The directory for the cluster's files on this machine
@@ -82,7 +82,7 @@ pub(crate) struct InitOptions {
     #[arg(long, value_name = "NAME", requires = "kms")]
     kms_region: Option<String>,
     /// For a job that runs at each start, as in Compose: wait up to a minute for the servers, and do nothing if it has
-    /// finished in DIR before
+    /// finished in DIR before. It then only checks --mode, --pin and the gateways' options
     #[arg(long)]
     once: bool,
 }

@@ -54,7 +54,7 @@ pub(crate) struct UtilOptions {
     /// List the slots and their tokens
     #[arg(long, group = "action")]
     show_slots: bool,
-    /// Import the private key in this file, and its public key
+    /// Import the one private key in this file, and its public key. Any key file of `strongroom import` works
     #[arg(long, value_name = "FILE", group = "action", requires_all = ["label", "id"])]
     import: Option<PathBuf>,
     /// Print the version of SoftHSM2 that this tool follows

@@ -69,6 +69,7 @@ pub(crate) fn run(
         if ready {
             whole["failed-services"] = json!(failures);
         }
+        // The clusters that the API has made.
         whole["clusters"] = Value::Array(made);
         print(format_args!("{whole:#}"));
     } else if let Some(endpoint) = endpoint {

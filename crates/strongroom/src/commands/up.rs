@@ -73,7 +73,8 @@ pub(crate) struct UpOptions {
     #[arg(long, env = "STRONGROOM_KMS_EMULATOR",
           value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) kms_emulator: bool,
-    /// Give a KMS emulator the keys and aliases of this seed file, in the format of local-kms, unless it has them
+    /// Give a KMS emulator the keys and aliases of this seed file, in the format of local-kms, unless it has them.
+    /// They belong to the region that --region has named
     #[arg(long, env = "STRONGROOM_KMS_SEED", value_name = "FILE")]
     pub(crate) kms_seed: Option<PathBuf>,
     /// A new region's name, which is in every ARN [default: sr-central-1; us-east-1 for a KMS emulator]

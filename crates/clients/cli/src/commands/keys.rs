@@ -42,6 +42,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> 
             let handle = session.find_one(filter)?;
             let (text, mode) = match encoding {
                 KeyFileEncoding::Pem => (session.public_pem(handle)?, 0o644),
+                // It is no secret, but some programs require this mode.
                 _ => (session.reference_pem(handle)?, 0o600),
             };
             key_file::write(path, &text, mode)?;

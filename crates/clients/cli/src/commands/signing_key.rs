@@ -1,4 +1,4 @@
-//! An approver's private key: in a file, or in a PKCS#11 token.
+//! An approver's private key: in any key file that `strongroom import` reads, or in a PKCS#11 token.
 
 use std::path::{Path, PathBuf};
 

@@ -87,7 +87,7 @@ pub(crate) enum KeyCommand {
     },
     /// Stop sharing a key with a crypto user.
     Unshare(ShareArgs),
-    /// Name the approvers of one key that has a quorum.
+    /// Name the approvers of one key that has a quorum, for all its versions.
     SetApprovers(super::SetApproversArgs),
     /// Limit a key's mechanisms, dates, networks and number of uses. Options that you omit stay unchanged.
     SetPolicy(PolicyArgs),
@@ -99,7 +99,7 @@ pub(crate) enum KeyCommand {
     Rotate(RotateArgs),
     /// Set how often a key rotates automatically.
     SetRotation(RotationArgs),
-    /// Get a signed attestation for one private key.
+    /// Get a signed attestation for one private key. The audit log records that.
     Attest(AttestArgs),
     /// Replicate a key from a source to a destination cluster.
     Replicate {
@@ -314,7 +314,7 @@ pub(crate) enum ImportCommand {
     },
     /// Import a wallet's extended public key, to derive its public keys. Not in FIPS mode.
     Xpub {
-        /// The key: xpub…, ypub…, zpub…, or one of a test network.
+        /// The key: xpub…, ypub…, zpub…, or one of a test network. Its origin and script type are not kept.
         #[arg(long)]
         xpub: String,
         /// Label of the key.

@@ -222,7 +222,7 @@ pub(crate) enum UserCommand {
     },
     /// List all users.
     List,
-    /// Change a user's password.
+    /// Change a user's password. This also unlocks the user, who can run it in a session that is still open.
     ChangePassword {
         #[command(flatten)]
         credentials: Credentials,
@@ -234,7 +234,8 @@ pub(crate) enum UserCommand {
         /// Remove your key for approvals.
         #[arg(long)]
         deregister_quorum: bool,
-        /// Keep the present password valid for this long, such as 30m, 24h or 7d (at most 90d), and end no login.
+        /// Keep the present password valid for this long, such as 30m, 24h or 7d (at most 90d), and end no login. To end
+        /// that time now, give `none`.
         #[arg(long, value_name = "DURATION", value_parser = crate::times::period)]
         #[arg(conflicts_with_all = ["deregister_mfa", "deregister_quorum"])]
         keep_previous: Option<u64>,

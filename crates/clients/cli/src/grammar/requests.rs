@@ -16,7 +16,7 @@ pub(crate) struct RequestArgs {
     /// If this needs a quorum: file a request with this reason, or run the one that is approved.
     #[arg(long, value_name = "REASON")]
     request: Option<String>,
-    /// Wait until the request is approved, and run it.
+    /// Wait until the request is approved, and run it. If you interrupt this, the request stays valid.
     #[arg(long, requires = "request")]
     wait: bool,
     /// How long a new request is valid, such as 2h or 7d (default 1d, at most 30d).

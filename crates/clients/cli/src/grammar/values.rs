@@ -56,7 +56,7 @@ pub(crate) enum KeyFileEncoding {
     ReferencePem,
     /// The same as reference-pem.
     CloudhsmReferencePem,
-    /// The public key (SubjectPublicKeyInfo).
+    /// The public key (SubjectPublicKeyInfo). For a private key, its public half.
     Pem,
     /// A file named after the private key's label. Windows programs then find the key by that name.
     KspKeyReference,

@@ -79,11 +79,11 @@ pub(crate) struct BindingArgs {
     /// branch: `repo:acme/shop:ref:refs/tags/v*`.
     #[arg(long, requires = "issuer")]
     pub(crate) subject: Option<String>,
-    /// Let the subject assume this role at the user's KMS gateways, instead of logging in.
+    /// Let the subject assume this role at the user's KMS gateways, instead of logging in. A final `*` works here too.
     #[arg(long, value_name = "ROLE", requires = "subject")]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) kms_role: Option<String>,
-    /// File with a public key or a certificate.
+    /// File with a public key or a certificate. The program logs in with its private key.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["issuer", "subject", "kms_role"])]
     pub(crate) public_key: Option<PathBuf>,
     /// After this time, such as 30m or 12h, a login must present its token or key again [default: none]

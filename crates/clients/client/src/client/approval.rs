@@ -124,6 +124,7 @@ impl ClientState {
         deadline: Instant,
     ) -> Result<Option<Outcome>, Error> {
         loop {
+            // If an HSM dies during the filing, an extra request may stay until it expires.
             // A request that is filed late must not outlive its program.
             let left = deadline.saturating_duration_since(Instant::now()).as_secs() + 1;
             for intent in request.intent.iter_mut().filter(|it| it.is_of_program) {

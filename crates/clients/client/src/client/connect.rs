@@ -60,6 +60,7 @@ impl ClientState {
         let balancer = self.balancer();
         let key = balancer.shared_entry_point(key).unwrap_or(key);
         let timeout = if balancer.is_entry_point(key) {
+            // Behind a TCP load balancer, a program that starts while an HSM hangs may lose a second on that HSM.
             ConnectTimeout::EntryPoint(timeout_factor)
         } else if balancer.has_alternative(key, self.now()) {
             ConnectTimeout::Short(timeout_factor)

@@ -1,5 +1,5 @@
 //! Logins by token or key. The client has no thread, so a passing request renews the login when the HSM says so, and
-//! repeats it when it has ended.
+//! repeats it when it has ended. A token is sent only to an HSM that the client has verified.
 //!
 //! A refusal is never final: the platform may replace the token, or an admin may add the binding. So the client stays
 //! logged in for its program, and each call tries again. No attempt counts towards a lock-out.

@@ -40,6 +40,7 @@ use crate::{
 /// no extra system call.
 pub(crate) const SLICE: Duration = crate::load_balancer::OVERDUE;
 /// A connection that was not used for this long may have been closed by the HSM or on the way to it.
+/// The client pings it before the next use, and connects again if no answer comes within `ping_timeout_ms`.
 const LONG_IDLE: Duration = Duration::from_secs(2);
 /// After a longer pause the HSM sleeps, and the kernel may wake it on the core where the caller would spin.
 const SPIN_PAUSE_MAX: Duration = Duration::from_micros(50);

@@ -1,4 +1,5 @@
-//! The ciphers of password-protected files, by OpenSSL's names and by object identifier.
+//! The ciphers of password-protected files, by OpenSSL's names and by object identifier: AES, ARIA, Blowfish,
+//! Camellia, DES, 3DES, RC2 and RC4.
 
 use aria::{Aria128, Aria192, Aria256};
 use blowfish::Blowfish;

@@ -198,6 +198,7 @@ fn complete(inventory: &Inventory, object: &mut Object) -> Result<()> {
         }
         _ => return Ok(()),
     };
+    // `pkcs11-tool --keygen` makes such keys unless it gets `--private`.
     if !object.flag(CKA_PRIVATE) {
         let key = if object.flag(CKA_SENSITIVE) { "\"sensitive\" key" } else { "key" };
         object.notes.push(format!("EXPOSED: SoftHSM2 stored this {key} unencrypted, because CKA_PRIVATE is false. Plan to replace it"));

@@ -1,4 +1,5 @@
-//! CreateConsoleLink, which AWS does not have.
+//! CreateConsoleLink, which AWS does not have. Each link gets an event, as does each change in the console.
+//! Viewing a page gets none.
 
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_console::SignedInUser;

@@ -44,8 +44,10 @@ enum MetricKind {
 /// HsmTemperature and InterfaceEth2Octets… have no meaning here; AWS gives none for hsm2m.medium either.
 pub(crate) const METRICS: [Metric; 14] = [
     metric("HsmUnhealthy", "Count", MetricKind::Unhealthy),
+    // Both count the open connections of clients.
     metric("HsmSessionCount", "Count", MetricKind::Level(|now| now.status.connections)),
     metric("HsmSslCtxsOccupied", "Count", MetricKind::Level(|now| now.status.connections)),
+    // Session objects are the HSM's own; token objects are the cluster's.
     metric("HsmKeysSessionOccupied", "Count", MetricKind::Level(|now| now.load.session_objects)),
     metric("HsmKeysTokenOccupied", "Count", MetricKind::Level(|now| now.status.objects)),
     metric(
@@ -56,6 +58,7 @@ pub(crate) const METRICS: [Metric; 14] = [
     metric("HsmUsersMax", "Count", MetricKind::Level(|now| now.load.users_max)),
     metric("HsmCpuUtilization", "Percent", MetricKind::Processor),
     metric("HsmMemoryUsed", "Bytes", MetricKind::Level(|now| now.status.memory_bytes)),
+    // Clients' requests in a minute: all, those that failed, and how long they took inside the HSM.
     metric("HsmOperations", "Count", MetricKind::PerMinute(|now| now.load.requests)),
     metric("HsmOperationErrors", "Count", MetricKind::PerMinute(|now| now.load.refused)),
     metric("HsmOperationLatency", "Microseconds", MetricKind::Latency),

@@ -385,7 +385,7 @@ impl Connection {
             }
             (Some(user), PasswordMatch::Previous) => {
                 engine.partition_logins.subtract(&[(user.id, user.epoch, 1)])?;
-                // The state's time stands still without a leader.
+                // The state's time stands still without a leader. If this HSM returns after the end time, the login ends.
                 user.previous_epoch(self.read_state(State::time_ms).max((engine.clock)()))
             }
             _ => None,

@@ -298,7 +298,7 @@ impl Connection {
     }
 
     /// The challenge for a second factor: time, name and client key, under the cluster's MAC. It needs no state, so
-    /// strangers may ask. Every name gets one, so it reveals no user.
+    /// strangers may ask. Every name gets one, so it reveals no user. The client key ties it to one program's login.
     pub(crate) fn mfa_challenge(&mut self, request: &MfaChallenge) -> Result<Outcome, Error> {
         let name = checked_name(&request.user)?;
         let seconds = (self.engine.clock)() / 1000;

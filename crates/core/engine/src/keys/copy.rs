@@ -2,6 +2,7 @@
 //!
 //! A copy is a new object, sealed under its own id and owned by the caller. The vault decides its attributes
 //! ([`attributes::copy`]): it may never do more than the original.
+//! It is of one version, and can't open the data of the key's other versions.
 
 use strongroom_audit::uses::NO_MECHANISM;
 use strongroom_vault::{Action, Handle, Outcome, attributes, rules};

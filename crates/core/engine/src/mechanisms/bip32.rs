@@ -1,4 +1,6 @@
 //! C_DeriveKey by BIP-32 and SLIP-10: a key pair from a seed, or from an extended key.
+//!
+//! The cluster replicates, backs up, audits and attests these keys like all others.
 
 use cryptoki_sys::*;
 use strongroom_crypto::bip32::{self, CKK_BIP32, NodeInfo, TreeCurve, VersionBytes};

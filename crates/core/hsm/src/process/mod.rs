@@ -48,7 +48,7 @@ use crate::{Config, Endpoint, Error, backup, data_dir};
 /// Threads for port 2225 and consensus. Clients have their own.
 const WORKERS: usize = 2;
 /// The time in which a running member reaches an HSM that has started: a failed attempt to connect takes up to 0.8 s,
-/// and the pause after it 0.32 s.
+/// and the pause after it 0.32 s. A lone server waits this long, in case it is a snapshot from before its cluster grew.
 const INTRODUCTION_PERIOD: Duration = Duration::from_millis(1_500);
 /// The time to finish other HSMs' last requests.
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(1);

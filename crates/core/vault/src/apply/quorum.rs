@@ -296,7 +296,8 @@ impl State {
         Some((service, self.quorum_key(service, object).unwrap_or(handle)))
     }
 
-    /// Checks an approval, and returns its token's number.
+    /// Checks an approval, and returns its token's number. Every signature must be valid and come from a different
+    /// approver, who may be the requester.
     pub(super) fn check_approval(
         &self,
         who: &Principal,

@@ -67,6 +67,7 @@ impl State {
         if object.meta.key_type == Some(attributes::bip32::CKK_BIP32) {
             return Err(bad("cannot rotate a wallet's key: derive the next index instead"));
         }
+        // The admin has trusted only this version.
         if object.meta.flags.contains(AttributeFlags::TRUSTED) {
             return Err(prohibited(
                 "cannot rotate a trusted key: create a new one, and have an admin mark it as trusted",

@@ -202,6 +202,7 @@ impl State {
     }
 
     /// Gives the versions that a newer one has replaced the policy of their key.
+    /// Each has a copy, so the policy outlasts any of them.
     pub(super) fn set_key_policy(&mut self, versions: Vec<Handle>, policy: &KeyPolicy) {
         for version in versions {
             if self.stored_version(version).is_some_and(|it| it.replaced) {

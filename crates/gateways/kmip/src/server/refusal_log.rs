@@ -1,4 +1,5 @@
 //! Log lines for refused clients. Many products show no reason themselves. Anyone can connect, so the rate is limited.
+//! Each cause is logged once a minute, with the client's address.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,7 +1,8 @@
 //! From an external key's label to the handles of its versions.
 //!
 //! A search waits while the cluster elects a leader, which takes longer than the 250 ms that AWS allows. So
-//! housekeeping searches ahead, and requests use what it found.
+//! housekeeping searches ahead, and requests use what it found. A rotated key therefore encrypts with its new version
+//! after a second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock};

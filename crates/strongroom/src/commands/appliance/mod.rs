@@ -25,8 +25,13 @@ pub(crate) enum ApplianceCommand {
     /// Write one appliance's disk: a copy of the image with its token and address
     ///
     /// Without --out, it changes those of a disk that has booted. What you leave out stays, and so does the volume.
+    /// With --json: `disk`, `address`; `size-bytes` with --out, otherwise `gateway`, `resolvers`.
     Configure(configure::ConfigureOptions),
     /// Print an image's id, and the measurements that an appliance with it must show
+    ///
+    /// The id is the SHA-256 of the boot program, which contains the kernel, its command line and the whole system. With --json:
+    /// `image` (the id), `kernel`, `packages-date`, `pcrs` (the values by number); `events` in the order of a boot, each with
+    /// `pcr`, `sha256`.
     Measure {
         /// The raw image, or a disk that `configure` has made from it
         image: PathBuf,
@@ -34,6 +39,8 @@ pub(crate) enum ApplianceCommand {
     /// Change the appliances' settings, and restart their servers one by one
     ///
     /// It prints the settings without the secret key. Repeat an interrupted change with the same settings.
+    /// It stops at the first server that can't write to the bucket. With --json: `dry-run`; `appliances`, each with `server`,
+    /// `backup-to`, `access-key-id`, `s3-region`, `s3-endpoint`, `has-s3-ca-file`, `time-servers`, `zone`.
     Set(Box<SetOptions>),
 }
 

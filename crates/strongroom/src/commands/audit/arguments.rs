@@ -12,18 +12,33 @@ use crate::commands::arguments::{RegionOptions, read_ca};
 #[derive(Subcommand)]
 pub(crate) enum AuditCommand {
     /// Show the length of each HSM's log, and how much of it the cluster has committed
+    ///
+    /// It prints a JSON line for each HSM: `hsm_id`, `first`, `last`, `bytes`, `bytes_max`, `full`, `uses`, `key_sha256`,
+    /// `agreed`.
     Status(StatusOptions),
     /// Write each HSM's log to a signed file
+    ///
+    /// With --json: `files`, each with `file`, `hsm-id`, `first`, `last`; with --archive, `files` as in `audit verify`.
     Export(ExportOptions),
     /// Check exported files. You need only them and the owner's certificate
+    ///
+    /// It fails if a record is missing, changed, inserted or moved, or a file is not signed under the owner's CA. With --json:
+    /// `files` (the good ones), each with `file`, `hsm-id`, `cluster-id`, `first`, `last`, `changes`, `uses`, `checkpoints`,
+    /// `signed`, `findings`; `missing`, each with `hsm-id`, `last`, `allowed`.
     Verify(VerifyOptions),
     /// Print an HSM's last records, as JSON lines
     Tail(TailOptions),
     /// Print the matching records of all HSMs in time order, or those of files, as JSON lines
+    ///
+    /// It refuses an unknown command or kind, and a name that no log has. With files or --hsm, it prints each log in its own
+    /// order, and only warns of an unknown user. With --since or --until, it opens an archive's files of other periods only
+    /// to look up a name. It sorts large answers in TMPDIR.
     Query(QueryOptions),
     /// Set how all HSMs record key uses. Under a cluster quorum, use `cloudhsm-cli cluster audit-policy set`
     Policy(PolicyOptions),
     /// Verify these files, then delete their records from the HSMs
+    ///
+    /// With --json: `files`, as in `audit verify`.
     Prune(PruneOptions),
 }
 
@@ -49,7 +64,8 @@ pub(crate) struct ExportOptions {
     /// Where the files go: OUT/hsm-….audit [default: audit in the region's directory]
     #[arg(long, value_name = "OUT", conflicts_with_all = ["archive", "every", "prune"])]
     pub(crate) out: Option<PathBuf>,
-    /// Record an inventory, then verify the new records and add them to this directory or s3://BUCKET/PREFIX
+    /// Record an inventory, then verify the new records and add them to this directory or s3://BUCKET/PREFIX.
+    /// Each HSM gets a new file, `CLUSTER/HSM_CHAIN_FIRST_LAST_HASH.audit`. An upload is read back and verified again
     #[arg(long, value_name = "PLACE")]
     pub(crate) archive: Option<String>,
     /// Keep running, and export this often: 30m, 1h, 1d
@@ -113,7 +129,8 @@ pub(crate) struct VerifyOptions {
 pub(crate) struct PruneOptions {
     #[command(flatten)]
     pub(crate) trust: TrustOptions,
-    /// Exported logs. Keep them: after pruning, their records exist nowhere else
+    /// Exported logs. Keep them: after pruning, their records exist nowhere else. From an archive, name all of an HSM's
+    /// files, oldest first
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
     /// Under enforced requests: file a request with this reason for each HSM, and wait until the admins have approved it
@@ -171,7 +188,8 @@ pub(crate) struct FilterOptions {
     /// The record with this number
     #[arg(long, value_name = "N")]
     pub(crate) record: Option<u64>,
-    /// Records about this key: its handle (0x… or decimal), label, KMS id, alias or ARN, or KMIP id
+    /// Records about this key: its handle (0x… or decimal), label, KMS id, alias or ARN, or KMIP id. A name stands for
+    /// all parts of each key that has had it, and standard error lists those keys
     #[arg(long, value_name = "KEY")]
     pub(crate) key: Option<String>,
     /// By or about this user: name or number

@@ -25,6 +25,8 @@ const NAMED_KEYS_MAX: usize = 10;
 #[derive(Subcommand)]
 pub(crate) enum AccessCommand {
     /// Add a person. It asks for their first password, or reads it from standard input
+    ///
+    /// With --json: `name`, `role`.
     #[command(alias = "create")]
     Add {
         /// Their user name
@@ -39,9 +41,13 @@ pub(crate) enum AccessCommand {
         change: ChangeOptions,
     },
     /// List users, login keys and tokens, operators' credentials, KMS access keys and KMIP clients
+    ///
+    /// With --json: `access`, each with `name`, `kind`, `id`, `detail`; `not-read`.
     #[command(alias = "ls")]
     List(ReadOptions),
     /// Show all access under one name, and its keys
+    ///
+    /// With --json: the members of `access list`, and `owns`, `uses`, `approves`.
     Show {
         /// The person or application
         name: String,
@@ -49,6 +55,8 @@ pub(crate) enum AccessCommand {
         options: ReadOptions,
     },
     /// End all access under one name. It shows what that means, and asks
+    ///
+    /// With --json: the members of `access show`, and `removed`.
     #[command(aliases = ["delete", "rm"])]
     Remove(RemoveOptions),
 }

@@ -33,6 +33,7 @@ pub(crate) enum AppCommand {
     ///
     /// It needs an admin. `key create --dir OUT` then makes a key as the application, and `key share` gives it one of yours.
     /// `access list` and `access remove` are for applications too.
+    /// With --json: `name`, `dir`; `kms`, with `key-arn`, `endpoint`, `access-key-id`.
     #[command(alias = "create")]
     Add(AddOptions),
 }

@@ -20,9 +20,13 @@ const READERS: [Role; 3] = [Role::CryptoUser, Role::Admin, Role::Auditor];
 #[derive(Subcommand)]
 pub(crate) enum KeyCommand {
     /// Make a key that does one thing, and can't be exported
+    ///
+    /// With --json: `key`.
     #[command(aliases = ["add", "new", "generate"])]
     Create(CreateOptions),
     /// List your keys; for an admin or an auditor, everyone's
+    ///
+    /// With --json: `keys`.
     #[command(alias = "ls")]
     List {
         /// The deleted keys that can still come back, instead of the live ones
@@ -32,6 +36,8 @@ pub(crate) enum KeyCommand {
         cluster: ClusterChoice,
     },
     /// Show a key's versions, who may use it, its last use and its URI
+    ///
+    /// With --json: `key`, `versions`.
     Show {
         /// The key's name, or its reference
         name: String,
@@ -41,6 +47,8 @@ pub(crate) enum KeyCommand {
         cluster: ClusterChoice,
     },
     /// Print a key's public key, in PEM
+    ///
+    /// With --json: `public-key`.
     Public {
         /// The key's name. For an older version, its reference from `key show`
         name: String,
@@ -51,12 +59,20 @@ pub(crate) enum KeyCommand {
         cluster: ClusterChoice,
     },
     /// Let another user or an application use all versions of a key
+    ///
+    /// With --json: `key`.
     Share(ShareOptions),
     /// Take that back
+    ///
+    /// With --json: `key`.
     Unshare(ShareOptions),
     /// Make a key's next version. The older ones still verify and decrypt
+    ///
+    /// With --json: `key`.
     Rotate(NamedKey),
     /// Delete a key with all its versions, public keys and certificates
+    ///
+    /// With --json: `key`, `kept-until`.
     #[command(aliases = ["remove", "rm"])]
     Delete {
         #[command(flatten)]
@@ -65,6 +81,8 @@ pub(crate) enum KeyCommand {
         confirmation: Confirmation,
     },
     /// Bring a deleted key back, within the cluster's period for that
+    ///
+    /// With --json: `key`.
     Undelete(NamedKey),
 }
 
@@ -102,7 +120,7 @@ pub(crate) struct CreateOptions {
     /// [default: p256, aes-256 or hmac-256]
     #[arg(long)]
     algorithm: Option<KeyAlgorithm>,
-    /// The crypto users who must approve each use and each change of it
+    /// The crypto users or admins who must approve each use and each change of it
     #[arg(long, num_args = 1.., value_delimiter = ',', value_name = "USER", requires = "need")]
     approvers: Vec<String>,
     /// How many of them

@@ -34,6 +34,7 @@ pub(crate) enum EverydayCommand {
     ///
     /// `key`, `sign`, `verify`, `approve`, `app` and `access` then use this login and its cluster. cloudhsm-cli and the
     /// libraries use it if STRONGROOM_CONFIG names that cluster. The password is asked for, or read from standard input, and is not kept.
+    /// With --json: `role`, `expires`.
     Login(login::LoginOptions),
     /// End the login
     Logout(identity::ClusterChoice),
@@ -44,10 +45,15 @@ pub(crate) enum EverydayCommand {
     ///
     /// With the file from `key public`: `openssl dgst -DIGEST -verify PUBLIC -signature FILE.sig FILE`, with the digest that
     /// this command names. For Ed25519 and ML-DSA: `openssl pkeyutl -verify -rawin -pubin -inkey PUBLIC -sigfile FILE.sig -in FILE`.
+    /// With --json: `signature-file`, `digest`.
     Sign(sign::SignOptions),
     /// Check a file's signature, with any version of a key
+    ///
+    /// With --json: `valid`; `other-owner` if the key is neither yours nor shared with you.
     Verify(sign::VerifyOptions),
     /// List the requests that wait for you, or read and approve them
+    ///
+    /// With --json: `waiting`, each with `id`, `action`, `missing`; `approved`, `denied`; without a key, a request's `details`.
     Approve(approve::ApproveOptions),
     /// Give an application its own user
     #[command(subcommand)]

@@ -42,7 +42,8 @@ pub(crate) struct AddOptions {
     /// Let its group get the values of its keys, as most databases must. You can't change that later
     #[arg(long)]
     may_fetch: bool,
-    /// Share objects with this group's other clients [default: a new group with the client's name]
+    /// Share objects with this group's other clients. Without --for, it takes the product of the group's first
+    /// client [default: a new group with the client's name]
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
     /// Certify the key and alternative names of this signing request (PEM, Base64 or DER), and write no client.key

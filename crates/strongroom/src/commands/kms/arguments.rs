@@ -65,6 +65,8 @@ pub(crate) struct GatewayOptions {
 #[derive(Subcommand)]
 pub(crate) enum KmsCommand {
     /// Make the crypto user a KMS account. Its id and region are in every ARN, and never change
+    ///
+    /// It prints JSON: `Account`, `Region`.
     Init {
         /// The account's id: 12 digits
         #[arg(long, value_name = "ID", default_value = control::ACCOUNT)]
@@ -83,6 +85,8 @@ pub(crate) enum KmsCommand {
     #[command(subcommand)]
     Xks(XksCommand),
     /// List the stored key policies that would be refused now, or whose meaning has changed. Fails if there is one
+    ///
+    /// It prints a JSON list, with `KeyArn`, `WouldBeRefused`, `MeaningChanged`.
     CheckPolicies,
     /// Give a key the default policy again, if its own locks everyone out
     ResetPolicy {
@@ -94,6 +98,8 @@ pub(crate) enum KmsCommand {
 #[derive(Subcommand)]
 pub(crate) enum AccessKeyCommand {
     /// Create an access key, and print its secret this once
+    ///
+    /// It prints JSON: `Version`, `AccessKeyId`, and `SecretAccessKey` unless you chose the secret.
     Create {
         /// Policies and grants name it as arn:aws:iam::ACCOUNT:user/NAME
         #[arg(long, value_name = "NAME")]
@@ -116,6 +122,8 @@ pub(crate) enum AccessKeyCommand {
 #[derive(Subcommand)]
 pub(crate) enum RoleCommand {
     /// List the roles, with their rights and bindings
+    ///
+    /// It prints a JSON list, with `Arn`, `Rights`, `Bindings`.
     List,
     /// Set the rights of a role that a binding names. A new role has none
     Set {
@@ -132,6 +140,8 @@ pub(crate) enum RoleCommand {
 #[derive(Subcommand)]
 pub(crate) enum XksCommand {
     /// Create an access key, and print the file that AWS's console takes
+    ///
+    /// It prints JSON: `XksProxyUriPath`, and `XksProxyAuthenticationCredential` with the secret.
     Create {
         #[command(flatten)]
         permissions: XksPermissions,
@@ -153,6 +163,9 @@ pub(crate) enum XksCommand {
 #[derive(Subcommand)]
 pub(crate) enum ListOrDeleteCommand {
     /// List the access keys, without their secrets
+    ///
+    /// It prints a JSON list. `kms access-key list` has `AccessKeyId`, `UserName`, `Rights`, and `kms xks list` has
+    /// `AccessKeyId`, `Keys`, `DisabledKeys`, `Principals`.
     List,
     /// Delete an access key. Running gateways refuse it at once
     Delete {

@@ -64,6 +64,7 @@ fn plain_file(file: &Path) -> Option<String> {
     let file_system = file.ancestors().find_map(|it| rustix::fs::statfs(it).ok());
     // A unit's sandbox covers these with a tmpfs.
     let is_hidden = !file.exists() && ["/home", "/root"].iter().any(|it| file.starts_with(it));
+    // What fills a file in memory can't be seen, even if that is on the disk.
     let is_in_memory =
         file_system.is_some_and(|it| MEMORY_FILE_SYSTEMS.contains(&(it.f_type as u32)));
     (is_hidden || !(is_stream || is_in_memory)).then(|| in_file(file))

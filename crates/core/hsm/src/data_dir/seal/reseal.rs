@@ -85,6 +85,7 @@ pub(crate) fn reseal(
         is_weaker,
     )?;
     let seal: Arc<dyn Seal> = match kind {
+        // It keeps its key, since every copy of the directory has that anyway.
         SealKind::File => Arc::new(FileSeal::open_or_create(&dir.join(SEAL_KEY_FILE))?),
         SealKind::Passphrase => Arc::new(PassphraseSeal::new(secret)?),
         SealKind::Token | SealKind::Tpm | SealKind::Kms | SealKind::Command => {

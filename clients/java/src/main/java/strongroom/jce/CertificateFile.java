@@ -22,7 +22,8 @@ import java.util.regex.Pattern;
 /**
  * The certificates of a key store: an ordinary PKCS#12 file, whose aliases are hexadecimal, as that format does
  * not tell upper case from lower. The issuers of a chain follow with a number: {@code 6b6579}, {@code 6b6579.1}.
- * Entries that other programs made are read under their plain aliases.
+ * Entries that other programs made are read under their plain aliases. The file holds no key, and its password
+ * protects the certificates against changes.
  */
 final class CertificateFile {
     private static final Pattern ENCODED_NAME = Pattern.compile("((?:[0-9a-f]{2})*+)(?:\\.[0-9]+)?");

@@ -4,9 +4,9 @@ package strongroom.jce;
 enum Settings {
     /** AES-GCM refuses to encrypt if the program gives an IV. */
     REFUSE_GIVEN_IV("refuseGivenIv"),
-    /** RSA private keys are no {@code RSAPrivateKey}. */
+    /** RSA private keys are no {@code RSAPrivateKey}, so libraries don't ask for the exponent. */
     OPAQUE_RSA_KEYS("opaqueRsaKeys"),
-    /** EC private keys are an {@code ECPrivateKey}. */
+    /** EC private keys are an {@code ECPrivateKey}, as those from a {@code KeyFactory} always are. */
     TYPED_EC_KEYS("typedEcKeys"),
     /** A secret key that RSA unwraps is in the program's memory. */
     READABLE_UNWRAPPED_KEYS("readableUnwrappedKeys");
