@@ -209,6 +209,11 @@ pub(crate) enum Command {
     /// Find out why programs on this machine can't use their keys
     ///
     /// Checks name resolution, ports, security group, certificates, clock, version, login, key availability.
+    ///
+    /// It tries every HSM, also those that only the cluster names. It warns of unknown settings, of certificates that expire
+    /// within 90 days, and of a clock that is over 10 s off. A clock that is 5 minutes off fails, because the API then
+    /// refuses requests. So does a directory without an HSM: none is created.
+    ///
     /// With --json: a list, with `part`, `verdict` (`ok`, `warn`, `FAIL` or `unknown`), `what`, `remedy`. The `notes` of
     /// `key availability` are problems as in `status`.
     Doctor(doctor::DoctorOptions),
