@@ -130,6 +130,7 @@ assert_decrypts([first, second, third])
 
 # The site is lost. One object of the bucket and the kit bring back keys, users, KMS keys and KMIP objects.
 cli("prod", ADMIN_PIN, "cluster", "security-group", "set", "--networks", "127.0.0.0/8")
+strongroom("app", "add", "web", "--out", "web", "--dir", "prod", env={"CLOUDHSM_ROLE": "admin", "CLOUDHSM_PIN": ADMIN_PIN})
 strongroom("backup", "create", "--dir", "prod")
 assert "s3://site/hsm/" in strongroom("backup", "list", "--dir", "prod")
 assert messages.BACKUP_IS_GOOD in strongroom("backup", "drill", "--dir", "prod", *KIT)
@@ -144,7 +145,7 @@ backup = Path("saved.backup").read_bytes()
 Path("altered.backup").write_bytes(backup[:-40] + bytes([backup[-40] ^ 1]) + backup[-39:])
 refused("damaged", "restore", "altered.backup", *restore, "--yes")
 shown = refused("--yes", "restore", "saved.backup", *restore)
-assert all(it in shown for it in [f"key sequence  {sequence}", "crypto_user (crypto user)", "made "]), shown
+assert all(it in shown for it in [f"key sequence  {sequence}", "crypto_user (crypto user)", "web (crypto user)", "made "]), shown
 assert attempt("cloudhsm-cli", "user", "list", env={"STRONGROOM_CONFIG": "new/client.json"}).returncode != 0
 assert "--kmip-name" in strongroom("restore", "saved.backup", *restore, "--yes")
 assert json.loads(Path("new/client.json").read_text())["cluster_key_sequence"] > sequence

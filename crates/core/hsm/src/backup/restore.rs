@@ -297,7 +297,7 @@ pub(super) fn contents(header: &BackupHeader, state: &State) -> BackupContents {
         scheduled_deletions: state.scheduled_deletions() as u64,
         user_names: state
             .users()
-            .filter(|user| user.verifier.is_some())
+            .filter(|user| user.verifier.is_some() || user.is_password_disabled())
             .map(|user| format!("{} ({})", user.name, super::role_name(user.role)))
             .collect(),
         security_group: state.security_group().map(ToString::to_string).collect(),
