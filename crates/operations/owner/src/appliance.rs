@@ -122,7 +122,10 @@ impl ApplianceOptions {
         }
         let mut inherited = inherited?;
         // An appliance of 0.5.0 has no server's settings, but an upgraded member may.
-        inherited.server = inherited.server.or_else(|| answers.find_map(|it| it.ok()?.server));
+        if inherited.server.is_none() {
+            inherited.server =
+                answers.find_map(|it| it.map(|it| it.server).transpose()).transpose()?;
+        }
         inherited.server.get_or_insert_default().remove(ADVERTISE);
         self.changes.apply(ApplianceSettings { zone: String::new(), ..inherited })
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -20,22 +21,34 @@ use strongroom_provisioner::{Error, Result};
 /// A second upgrade may take a restarted server's lock for a moment, before it fails at the next server.
 const RETAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A server closes a connection that is idle for ten minutes, and a step may wait longer.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// By the HSM's id.
+type Connections = BTreeMap<String, StreamOwned<ClientConnection, TcpStream>>;
 
 /// The servers' locks that this command holds.
 #[derive(Default)]
 pub(crate) struct UpgradeLock {
-    /// By the HSM's id.
-    held: BTreeMap<String, StreamOwned<ClientConnection, TcpStream>>,
+    held: Arc<Mutex<Connections>>,
 }
 
 impl UpgradeLock {
-    /// Takes the locks that it lacks, and keeps the others from timing out.
+    /// Takes the locks that it lacks.
     pub(crate) fn take(&mut self, cluster_dir: &ClusterDir, hsms: &[HsmDescription]) -> Result {
-        self.keep_alive();
-        let timeout = if self.held.is_empty() { Duration::ZERO } else { RETAKE_TIMEOUT };
+        if Arc::weak_count(&self.held) == 0 {
+            let held = Arc::downgrade(&self.held);
+            thread::spawn(move || {
+                while held.upgrade().map(|it| drop(live_connections(&it))).is_some() {
+                    thread::sleep(KEEP_ALIVE_INTERVAL);
+                }
+            });
+        }
+        let mut held = live_connections(&self.held);
+        let timeout = if held.is_empty() { Duration::ZERO } else { RETAKE_TIMEOUT };
         let deadline = Instant::now() + timeout;
         let mut missing: Vec<_> =
-            hsms.iter().filter(|hsm| !self.held.contains_key(&hsm.hsm_id)).collect();
+            hsms.iter().filter(|hsm| !held.contains_key(&hsm.hsm_id)).collect();
         // With one order, one of two commands gets them all.
         missing.sort_by_key(|hsm| &hsm.hsm_id);
         for hsm in missing {
@@ -47,7 +60,7 @@ impl UpgradeLock {
                 let mut connection = server.open()?;
                 match connection.call(&ServerRequest::LockUpgrade) {
                     Ok(_) => {
-                        self.held.insert(hsm.hsm_id.clone(), connection.into_stream());
+                        held.insert(hsm.hsm_id.clone(), connection.into_stream());
                         break;
                     }
                     Err(Error::Server { .. }) if Instant::now() < deadline => {
@@ -60,13 +73,15 @@ impl UpgradeLock {
         Ok(())
     }
 
-    /// A server closes an idle connection, and frees its lock.
-    pub(crate) fn keep_alive(&mut self) {
-        self.held.retain(|_, stream| stream.write_all(b"\n").and_then(|()| stream.flush()).is_ok());
-    }
-
     /// Forgets the lock of a server that has restarted.
     pub(crate) fn forget(&mut self, hsm: &HsmDescription) {
-        self.held.remove(&hsm.hsm_id);
+        live_connections(&self.held).remove(&hsm.hsm_id);
     }
+}
+
+/// Writes to each connection, which keeps it open, and drops those that fail.
+fn live_connections(held: &Mutex<Connections>) -> MutexGuard<'_, Connections> {
+    let mut held = held.lock().unwrap_or_else(PoisonError::into_inner);
+    held.retain(|_, stream| stream.write_all(b"\n").and_then(|()| stream.flush()).is_ok());
+    held
 }

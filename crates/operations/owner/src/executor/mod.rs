@@ -287,7 +287,6 @@ impl Executor for CommandExecutor<'_> {
 
     fn pause(&mut self) {
         self.clock.pause();
-        self.upgrade_lock.keep_alive();
         self.observer.failures.forget_single_failures();
     }
 

@@ -42,7 +42,7 @@ pub(crate) struct ConfigureOptions {
     /// Its default gateway
     #[arg(long, value_name = "IP")]
     gateway: Option<Ipv4Addr>,
-    /// Drop the disk's address, gateway and resolvers. Those that you don't give again come from DHCP
+    /// Drop the disk's address, gateway and resolvers. Without --address, the machine then uses DHCP
     #[arg(long, conflicts_with = "out")]
     reset_network: bool,
     /// A DNS server; up to three times [default: those from DHCP]
@@ -67,7 +67,7 @@ impl ConfigureOptions {
             && !address.contains(&gateway)
         {
             return Err(usage!(
-                "the disk's gateway {gateway} is outside {address}: give --gateway too, or --reset-network"
+                "the disk's gateway {gateway} is outside {address}: give --gateway too, or --reset-network for no gateway and resolvers"
             ));
         }
         if let Some(it) = self.resolver.iter().find(|it| it.is_unspecified() || it.is_multicast()) {
