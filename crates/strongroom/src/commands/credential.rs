@@ -42,8 +42,9 @@ pub(crate) enum CredentialCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Revoke a credential on all servers. It needs the kit. For the role `gateways`, it also changes the gateways' passwords
+    /// Revoke a credential on all servers. It needs the kit
     ///
+    /// For the role `gateways`, it also changes the gateways' passwords.
     /// With --json: `name`; `unconfirmed-servers`, those that did not respond.
     Revoke {
         /// Its name; or `shared` for all copies of the operator.key and viewer.key that `init` and `renew` have written

@@ -43,7 +43,7 @@ pub(crate) struct KeysOptions {
     /// The deleted keys that can still come back, instead of the live ones
     #[arg(long)]
     deleted: bool,
-    /// Print JSON: one object with `keys` and `gaps`
+    /// Print JSON: one object with `time`, `keys`, `gaps` and `withheld`
     #[arg(long, group = "format")]
     json: bool,
     /// Print CSV

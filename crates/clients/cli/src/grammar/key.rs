@@ -99,7 +99,9 @@ pub(crate) enum KeyCommand {
     Rotate(RotateArgs),
     /// Set how often a key rotates automatically.
     SetRotation(RotationArgs),
-    /// Get a signed attestation for one private key. The audit log records that.
+    /// Get a signed attestation for one private key.
+    ///
+    /// The audit log records that.
     Attest(AttestArgs),
     /// Replicate a key from a source to a destination cluster.
     Replicate {

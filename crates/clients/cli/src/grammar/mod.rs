@@ -222,7 +222,9 @@ pub(crate) enum UserCommand {
     },
     /// List all users.
     List,
-    /// Change a user's password. This also unlocks the user, who can run it in a session that is still open.
+    /// Change a user's password.
+    ///
+    /// This also unlocks the user, who can run it in a session that is still open.
     ChangePassword {
         #[command(flatten)]
         credentials: Credentials,

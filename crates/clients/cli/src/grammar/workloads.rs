@@ -79,7 +79,7 @@ pub(crate) struct BindingArgs {
     /// branch: `repo:acme/shop:ref:refs/tags/v*`.
     #[arg(long, requires = "issuer")]
     pub(crate) subject: Option<String>,
-    /// Let the subject assume this role at the user's KMS gateways, instead of logging in. A final `*` works here too.
+    /// Let the subject assume this role at the user's KMS gateways, instead of logging in. A final `*` in --subject works here too.
     #[arg(long, value_name = "ROLE", requires = "subject")]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) kms_role: Option<String>,

@@ -2,7 +2,8 @@
 //!
 //! PKCS#11 is a C interface: we can't prove that a pointer is valid. Each type is made by an unsafe constructor under
 //! the caller's promise ("null, or valid for this length until the function returns": PKCS#11 2.40, section 5.1). It
-//! refuses a null pointer with a length, and an impossible length. Everything after that is safe code.
+//! refuses a null pointer with a length, and an impossible length: with `CKR_ARGUMENTS_BAD`, or in a template
+//! `CKR_ATTRIBUTE_VALUE_INVALID`. Everything after that is safe code.
 //!
 //! Input and output may be the same memory (programs encrypt in place). So no Rust reference to
 //! the output is ever made: it is only copied to, at the end of a call.

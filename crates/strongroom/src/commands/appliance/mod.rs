@@ -40,7 +40,7 @@ pub(crate) enum ApplianceCommand {
     ///
     /// It prints the settings without the secret key. Repeat an interrupted change with the same settings.
     /// It stops at the first server that can't write to the bucket. With --json: `dry-run`; `appliances`, each with `server`,
-    /// `backup-to`, `access-key-id`, `s3-region`, `s3-endpoint`, `has-s3-ca-file`, `time-servers`, `zone`.
+    /// `backup-to`, `access-key-id`, `s3-region`, `s3-endpoint`, `has-s3-ca-file`, `time-servers`, `zone`, `server-options`.
     Set(Box<SetOptions>),
 }
 

@@ -34,7 +34,7 @@ pub(crate) enum EverydayCommand {
     ///
     /// `key`, `sign`, `verify`, `approve`, `app` and `access` then use this login and its cluster. cloudhsm-cli and the
     /// libraries use it if STRONGROOM_CONFIG names that cluster. The password is asked for, or read from standard input, and is not kept.
-    /// With --json: `role`, `expires`.
+    /// With --json: `cluster-id`, `user`, `role`, `expires`.
     Login(login::LoginOptions),
     /// End the login
     Logout(identity::ClusterChoice),
