@@ -1,4 +1,4 @@
-# Sections of docs/manual/operate/kit.md: The kit or its passphrase is lost
+# Sections of docs/manual/operate/kit.md: The recovery kit is lost
 on_servers 1
 aes_key payroll
 rm prod/recovery-kit

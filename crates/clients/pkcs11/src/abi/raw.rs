@@ -2,7 +2,7 @@
 //!
 //! PKCS#11 is a C interface: we can't prove that a pointer is valid. Each type is made by an unsafe constructor under
 //! the caller's promise ("null, or valid for this length until the function returns": PKCS#11 2.40, section 5.1). It
-//! refuses a null pointer with a length, and an impossible length: with `CKR_ARGUMENTS_BAD`, or in a template
+//! refuses a null pointer with a length, and an impossible length: with `CKR_ARGUMENTS_BAD`, or in an attribute's value
 //! `CKR_ATTRIBUTE_VALUE_INVALID`. Everything after that is safe code.
 //!
 //! Input and output may be the same memory (programs encrypt in place). So no Rust reference to
