@@ -19,7 +19,7 @@ impl Args for ServerSettingOptions {
                 None => {
                     let option = server.get_arguments().find(|it| it.get_long() == Some(name));
                     let value_name = option.and_then(|it| it.get_value_names()?.first().cloned());
-                    (value_name, format!("As `strongroom server --{name}`"))
+                    (value_name, format!("As --{name} of `strongroom server`"))
                 }
             };
             let check = move |text: &str| {
