@@ -55,17 +55,20 @@ def neighbour(name, count, pin=BAD_PIN, refusal=None):
     assert process.returncode == 0, log.read_text()[-2000:]
 
 
-def assert_named(*words):
+def assert_named(*words, meanwhile=None):
     def is_named():
+        if meanwhile:
+            meanwhile()
         return any(all(word in it for word in words) for it in problems("prod", "limit-near"))
-    assert poll(is_named, seconds=10), (words, status("prod")["problems"])
+    assert poll(is_named, seconds=60 if meanwhile else 10), (words, status("prod")["problems"])
 
 
 def check(name, holding, *words):
     alone = good() if MEASURE_MS else None
     with holding:
         beside = good()
-        assert_named(*words)
+        # The bad user waits for a processor only while the good one works, and other programs leave it its part.
+        assert_named(*words, meanwhile=good if name == "processor" else None)
         # An admin gets in, and can stop the culprit.
         cap(1)
         cap(100)
