@@ -172,7 +172,8 @@ with case("deleted_keys_are_gone_at_once_and_come_back_whole"):
     delete_all()
     assert sorted(deleted()) == ["pay", "rotated", "rotated", "rotated", "seed", "web", "web-public"] and not deleted(BOB_PIN)
     assert [it["id"] for it in json.loads(strongroom("kmip", "list-deleted", *PROD))] == [kmip_id]
-    assert servers[0].metric("strongroom_hsm_deleted_keys") == 8
+    # The metric is one HSM's own count, which may lag behind the reply to the last deletion.
+    wait_for("the first HSM counts them", lambda: servers[0].metric("strongroom_hsm_deleted_keys") == 8)
     make_key("prod", "pay")
     fails("has the same label", "key undelete --filter attr.label=pay")
     run_cli("key set-attribute --filter attr.label=pay --name label --value newer")
