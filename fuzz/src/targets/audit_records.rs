@@ -35,7 +35,7 @@ pub(super) fn log(data: &[u8]) -> bool {
         2 => verify(fixed::AUDIT, &ca().certificate(rest), &signed_records(&[])),
         3 => {
             let name = String::from_utf8_lossy(rest);
-            if let Some((file, [_, to_ms])) = fuzzing::indexed_file(&name) {
+            if let Some((file, to_ms)) = fuzzing::indexed_file(&name) {
                 let stem = file.strip_suffix(".audit").expect("an archived file");
                 assert!(name.starts_with(&format!("{stem}_")));
                 assert!(name[stem.len()..].contains(&format!("{to_ms}_")));

@@ -1,6 +1,6 @@
 //! Seeds with each extension, name and CMS attribute that approvers see in words. Mutations don't find their identifiers.
 
-use crate::der::{element, identifier as oid};
+use crate::der::{element, identifier as oid, octets};
 
 const TIME: &[u8] = b"\x17\x0d260101000000Z";
 const NUMBER: &[u8] = b"\x02\x01\x05";
@@ -12,6 +12,7 @@ fn tagged(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     element(tag, &parts.concat())
 }
 
+/// Takes borrowed parts, unlike `der::sequence`, so that literals and computed parts mix.
 fn sequence(parts: &[&[u8]]) -> Vec<u8> {
     tagged(0x30, parts)
 }
@@ -86,7 +87,7 @@ fn extensions() -> Vec<(&'static str, Vec<u8>)> {
 pub(super) fn certificates() -> Vec<Vec<u8>> {
     let ed25519 = sequence(&[&oid("1.3.101.112")]);
     let certificate = |(id, value): (&str, Vec<u8>)| {
-        let extension = sequence(&[&oid(id), &element(0x04, &value)]);
+        let extension = sequence(&[&oid(id), &octets(&value)]);
         sequence(&[
             b"\xa0\x03\x02\x01\x02",
             NUMBER,
@@ -110,7 +111,7 @@ pub(super) fn authenticode_attributes() -> Vec<u8> {
     let program = sequence(&[b"\xa0\x04\x80\x02\0a", b"\xa1\x05\x80\x03a:b"]);
     let attributes = [
         ("1.2.840.113549.1.9.3", oid(AUTHENTICODE)),
-        ("1.2.840.113549.1.9.4", element(0x04, &[7; 32])),
+        ("1.2.840.113549.1.9.4", octets(&[7; 32])),
         ("1.2.840.113549.1.9.5", TIME.to_vec()),
         ("1.2.840.113549.1.9.15", sequence(&[&sha256()])),
         ("1.2.840.113549.1.9.16.2.47", sequence(&[])),
@@ -126,7 +127,7 @@ pub(super) fn authenticode_attributes() -> Vec<u8> {
 /// An Authenticode signature, as far as it is read.
 pub(super) fn authenticode_signature() -> Vec<u8> {
     let content_info = |id, content: &[u8]| sequence(&[&oid(id), &element(0xa0, content)]);
-    let content = sequence(&[&sequence(&[]), &sequence(&[&sha256(), &element(0x04, &[7; 32])])]);
+    let content = sequence(&[&sequence(&[]), &sequence(&[&sha256(), &octets(&[7; 32])])]);
     let signed_data = sequence(&[NUMBER, b"\x31\0", &content_info(AUTHENTICODE, &content)]);
     content_info("1.2.840.113549.1.7.2", &signed_data)
 }

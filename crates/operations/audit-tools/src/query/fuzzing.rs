@@ -12,10 +12,10 @@ pub fn archived_file(name: &str) -> Option<(&str, &str)> {
     ArchivedFile::parse(name).map(|file| (file.hsm_id, file.chain))
 }
 
-/// The archived file that an index file's name is about, and its period.
+/// The archived file that an index file's name is about, and the end of its period.
 #[must_use]
-pub fn indexed_file(name: &str) -> Option<(String, [u64; 2])> {
-    IndexEntry::parse(name).map(|(file, entry)| (file, [entry.from_ms, entry.to_ms]))
+pub fn indexed_file(name: &str) -> Option<(String, u64)> {
+    IndexEntry::parse(name).map(|(file, entry)| (file, entry.to_ms))
 }
 
 /// The gaps that a query reports for an archived log with these records.
