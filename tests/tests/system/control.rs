@@ -87,7 +87,7 @@ fn certificates_warn_before_they_expire_and_are_renewed_on_a_running_cluster() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn awss_cli_does_every_operation_and_tells_each_error_that_is_declared() {
     script("cli").passes();
 }
@@ -175,7 +175,7 @@ fn a_backup_comes_to_another_region_once_and_is_restored_only_as_it_was_made() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn backups_lie_in_s3_and_come_from_there_where_the_disk_has_lost_them() {
     let server = strongroom_tests::moto_server();
     script("s3").env("S3", &server).passes();

@@ -143,6 +143,7 @@ fn hsms_of_0_3_0_and_of_today_are_one_cluster_both_ways() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn hsms_of_0_4_0_and_of_today_are_one_cluster_both_ways() {
     hsms_are_one_cluster("0.4.0");
 }
@@ -159,6 +160,7 @@ fn servers_of_0_3_0_and_of_today_are_one_cluster_both_ways() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn servers_of_0_4_0_and_of_today_are_one_cluster_both_ways() {
     servers_are_one_cluster("0.4.0");
 }

@@ -75,6 +75,7 @@ fn rotation_ends_or_names_each_way_in_of_a_leaver() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn broken_dependencies_are_noticed_and_their_cures_work() {
     let scratch = Scratch::new("dependencies-clock");
     servers_scenario("dependencies").env("CLOCK_LIBRARY", clock_library(&scratch)).passes();
@@ -100,13 +101,13 @@ fn kit_is_rotated_with_gateways_and_released_clients() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn token_logins_survive_key_rotation_failures_and_a_restore() {
     servers_scenario("workload_logins").passes();
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn commands_at_once_and_at_wrong_targets_do_no_harm() {
     servers_scenario("wrong_targets").passes();
 }
@@ -167,7 +168,7 @@ fn servers_and_the_owners_commands_work_with_little_locked_memory() {
 }
 
 #[test]
-#[ignore = "an extended test: cargo xtask test --extended"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn unwritable_destinations_are_reported_and_stop_nothing() {
     servers_scenario("destinations").env("S3", moto_server()).passes();
 }
@@ -207,6 +208,7 @@ fn everyday_commands_serve_people_and_applications() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn one_user_cannot_stop_another() {
     let scratch = Scratch::new("neighbour");
     servers_scenario("neighbours").env("NEIGHBOUR", compile("neighbour", &scratch)).passes();
@@ -221,6 +223,7 @@ fn one_user_cannot_fill_the_disk() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn what_was_accepted_at_a_limit_comes_out_again() {
     servers_scenario("way_back").passes();
 }
@@ -270,6 +273,7 @@ fn backups_of_another_branch_neither_count_nor_expire() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn snapshot_from_before_the_cluster_grew_is_noticed() {
     servers_scenario("early_snapshot").passes();
 }
