@@ -224,6 +224,14 @@ fn slow_machines_elect_and_keep_a_leader() {
 }
 
 #[test]
+fn queued_heartbeats_of_a_dead_leader_do_not_fail_the_election() {
+    // In these seeds the only other voter is writing when the vote request arrives.
+    for seed in selected([40, 119]) {
+        run("slow-disks", seed);
+    }
+}
+
+#[test]
 fn leader_is_replaced_only_if_its_disk_hangs() {
     // In this seed, the first slow write of the log waits behind another.
     holds("stalled-disk", 28..29);

@@ -221,7 +221,18 @@ impl PeerHandler {
             let reply = VoteReply { vote: Some(to_wire_vote(&own)), granted: false, last };
             return Ok(PeerResult::Vote(reply));
         }
-        let response = self.raft.vote(request).await.map_err(Error::raft)?;
+        let mut response = self.raft.vote(request.clone()).await.map_err(Error::raft)?;
+        // After a slow write, Raft handles the leader's queued messages and renews its lease, although the leader may be
+        // long dead. On slow disks clients give up before a second election, so ask again once the lease has run out.
+        let expiry = self.shared.timing.lease_expiry();
+        let is_denied_by_lease = !response.vote_granted
+            && response.vote.committed
+            && request.vote.leader_id > response.vote.leader_id
+            && request.last_log_id >= response.last_log_id;
+        if is_denied_by_lease && self.shared.contacts.leader_silence() >= Some(expiry) {
+            tokio::time::sleep(expiry).await;
+            response = self.raft.vote(request).await.map_err(Error::raft)?;
+        }
         Ok(PeerResult::Vote(to_vote_reply(&response)))
     }
 

@@ -41,6 +41,13 @@ pub struct RaftTiming {
     pub voter_lost: Duration,
 }
 
+impl RaftTiming {
+    /// The time after a leader's last message by which its lease has surely run out: see [`crate::raft::config`].
+    pub(crate) fn lease_expiry(&self) -> Duration {
+        self.answer + self.heartbeat
+    }
+}
+
 impl Default for RaftTiming {
     fn default() -> Self {
         Self {

@@ -432,7 +432,7 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     let first_choice = successor(shared, &metrics, None).ok_or_else(unready)?;
     // An append may be under way to a distant or slow successor, and another has to follow it.
     let allowance = shared.request_allowance(first_choice, 0);
-    tokio::time::sleep(shared.timing.answer + shared.timing.heartbeat).await;
+    tokio::time::sleep(shared.timing.lease_expiry()).await;
     let deadline = Instant::now() + allowance;
     let (metrics, last, successor) = loop {
         let metrics = raft.metrics().borrow().clone();
