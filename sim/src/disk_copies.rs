@@ -91,9 +91,15 @@ pub async fn go_on_from_older_disks(world: &Arc<World>, rng: &mut SeededRng) {
     for _ in 0..rng.between(1, 8) {
         change(newer, &command, CHANGE_MS_MAX).await;
     }
-    // Wait until its disk has them as committed.
-    pass(rng, 300, 400).await;
-    let committed = newer.status().map_or(0, |status| status.committed);
+    // Wait until its disk has them as committed. An entry of the HSMs' own may be committed meanwhile.
+    let committed_now = || newer.status().map_or(0, |status| status.committed);
+    let committed = loop {
+        let before = committed_now();
+        pass(rng, 300, 400).await;
+        if committed_now() == before {
+            break before;
+        }
+    };
     newer.crash(world);
     victim.crash(world);
     victim.drive.put_back(snapshot);
