@@ -317,7 +317,7 @@ impl<'a> Endpoint<'a> {
         if !head.starts_with("http/1.1 200") {
             return Err(std::io::Error::other(head + &String::from_utf8_lossy(&body)));
         }
-        *connection = Some(stream).filter(|_| !head.contains("connection: close"));
+        *connection = (!head.contains("connection: close")).then_some(stream);
         Ok(body)
     }
 }

@@ -30,7 +30,8 @@ impl WineSetup {
     fn linux(scratch: &Scratch) -> Self {
         let client = compile("key_storage", scratch);
         let cng = compile_with("cng", &["ncrypt"], scratch);
-        Self { client, cng, library: release().join("deps/libstrongroom_ksp.so"), prefix: None }
+        let library = strongroom_embed::library_path!(strongroom_ksp).into();
+        Self { client, cng, library, prefix: None }
     }
 
     /// Wine with the shipped files, as `cargo xtask test --full` builds them.

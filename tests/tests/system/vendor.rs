@@ -86,7 +86,13 @@ fn parse(printed: &str) -> Results<'_> {
 
 fn from_hex(digits: &str) -> Vec<u8> {
     let digit = |byte: u8| char::from(byte).to_digit(16).expect("hexadecimal") as u8;
-    digits.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
+    digits
+        .as_bytes()
+        .as_chunks()
+        .0
+        .iter()
+        .map(|&[high, low]| digit(high) << 4 | digit(low))
+        .collect()
 }
 
 fn known_key(first: u8) -> [u8; 32] {

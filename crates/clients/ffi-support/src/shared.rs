@@ -82,6 +82,7 @@ impl SharedMemorySlot {
 
     /// Changes the number of holders of one note. Returns the old number, or `None` if there is another note.
     fn count(&self, number: u64, change: impl Fn(u64) -> Option<u64>) -> Option<u64> {
+        #[allow(deprecated, reason = "the Rust of `dist --all` has no `try_update`")]
         let changed = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, |state| {
             let same = state & !HOLDERS == number && number & (HOLDERS + 1) == 0;
             same.then(|| change(state & HOLDERS)).flatten().map(|holders| number | holders)

@@ -64,7 +64,7 @@ pub(crate) fn derive(
 
 /// The hash of a name in UTF-16; SHA-1 if none is given.
 fn hash(name: &[u8]) -> Result<&'static Hash> {
-    let units = name.chunks_exact(2).map(|unit| u16::from_le_bytes([unit[0], unit[1]]));
+    let units = name.as_chunks().0.iter().copied().map(u16::from_le_bytes);
     let units: Vec<u16> = units.take_while(|unit| *unit != 0).collect();
     let name = String::from_utf16(&units).map_err(|_| Status::INVALID_PARAMETER)?;
     let name = if name.is_empty() { "SHA1" } else { &name };

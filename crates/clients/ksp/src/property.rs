@@ -49,7 +49,7 @@ pub(crate) fn of_provider(provider: &Provider, property: &str) -> Result<Vec<u8>
 pub(crate) fn set_of_provider(provider: &Provider, property: &str, value: &[u8]) -> Result {
     match property {
         "Use Context" => {
-            let units = value.chunks_exact(2).map(|unit| u16::from_le_bytes([unit[0], unit[1]]));
+            let units = value.as_chunks().0.iter().copied().map(u16::from_le_bytes);
             let units: Vec<u16> = units.take_while(|unit| *unit != 0).collect();
             let context = String::from_utf16(&units).map_err(|_| Status::BAD_DATA)?;
             *lock(&provider.use_context) = context;

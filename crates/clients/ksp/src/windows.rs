@@ -46,7 +46,7 @@ pub(crate) fn credentials(name: &str) -> Option<Credentials> {
         let blob = unsafe {
             slice::from_raw_parts_mut(stored.CredentialBlob, stored.CredentialBlobSize as usize)
         };
-        let units = blob.chunks_exact(2).map(|unit| u16::from_le_bytes([unit[0], unit[1]]));
+        let units = blob.as_chunks().0.iter().copied().map(u16::from_le_bytes);
         let units = Zeroizing::new(units.collect::<Vec<u16>>());
         blob.zeroize();
         Zeroizing::new(String::from_utf16_lossy(&units))

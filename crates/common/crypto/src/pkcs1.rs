@@ -60,8 +60,8 @@ fn take_off(
     // The last candidate that is short enough.
     let mask = (message_max + 1).next_power_of_two() - 1;
     let mut made_up_length = 0;
-    for candidate in candidates.as_bytes().chunks_exact(2) {
-        let candidate = u32::from(u16::from_be_bytes([candidate[0], candidate[1]])) & mask;
+    for candidate in candidates.as_bytes().as_chunks().0 {
+        let candidate = u32::from(u16::from_be_bytes(*candidate)) & mask;
         made_up_length.conditional_assign(&candidate, candidate.ct_lt(&message_max));
     }
 

@@ -55,7 +55,7 @@ pub fn issue(dir: &Path) -> Result<Zeroizing<String>> {
     write_json(&dir.join(FILE), &issued)?;
     let certificate = certificates::read_certificate(&identity(dir).certificate)?;
     let fingerprint = pinned_tls::fingerprint(&certificate);
-    Ok(Zeroizing::new(format!("{address}/{fingerprint}/{}", &*secret)))
+    Ok(Zeroizing::new(format!("{address}/{fingerprint}/{}", *secret)))
 }
 
 /// Spends the current token if the secret matches. Returns whether it did.

@@ -221,7 +221,7 @@ fn write_region_file(region: &Region, description: &ClusterDescription) -> Resul
             b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/",
         )?;
         let id = random(16, b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567")?;
-        let id = format!("AKIA{}", &*id);
+        let id = format!("AKIA{}", *id);
         Ok::<_, Error>(json!({ "id": id, "secret": &*secret, "user": user, "policy": policy }))
     };
     // Room for the HSMs of `up` beside AWS's quotas.
@@ -287,7 +287,7 @@ pub fn how_to_start(folder: &ClusterDir) -> String {
 }
 
 fn hex_id(prefix: &str) -> Result<String> {
-    Ok(format!("{prefix}0{}", &*random(16, b"0123456789abcdef")?))
+    Ok(format!("{prefix}0{}", *random(16, b"0123456789abcdef")?))
 }
 
 /// Random characters from an alphabet of 16, 32 or 64, so that all are equally likely.

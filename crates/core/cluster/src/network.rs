@@ -75,6 +75,7 @@ fn rpc(error: &TransportError) -> RpcError {
     RPCError::Network(NetworkError::new(error))
 }
 
+#[expect(clippy::result_large_err, reason = "openraft sets the type")]
 async fn append(
     shared: &NodeShared,
     to: u64,

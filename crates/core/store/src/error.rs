@@ -119,7 +119,7 @@ impl From<rusqlite::Error> for Error {
         use rusqlite::ffi::{SQLITE_FULL, SQLITE_IOERR_SHMSIZE};
         // The second: the index of the write-ahead log could not grow.
         if let Some(SQLITE_FULL | SQLITE_IOERR_SHMSIZE) =
-            error.sqlite_error().map(|failure| failure.extended_code)
+            error.sqlite_error().map(|failure| failure.extended_code.get())
         {
             return Self::Full;
         }

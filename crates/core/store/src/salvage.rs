@@ -336,8 +336,6 @@ fn essential<T>(result: Result<T, Error>, why: &'static str) -> Result<T, Error>
 
 #[cfg(test)]
 mod tests {
-    use prost::Message as _;
-
     use super::*;
 
     #[test]

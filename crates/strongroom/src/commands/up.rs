@@ -21,10 +21,10 @@ use strongroom_region::{control, gateway};
 use super::{json_output, print, progress};
 use crate::commands::arguments::{ClusterOptions, ModeArgument, RegionOptions};
 
-/// Each library's file name, and its bytes from cargo's build (`build.rs`).
+/// Each library's file name, and its bytes from cargo's build.
 pub(crate) static LIBRARIES: EmbeddedLibraries = &[
-    ("libstrongroom_pkcs11.so", compressed_library!("libstrongroom_pkcs11.so")),
-    ("cloudhsm.so", compressed_library!("libstrongroom_ossl.so")),
+    ("libstrongroom_pkcs11.so", compressed_library!(strongroom_pkcs11)),
+    ("cloudhsm.so", compressed_library!(strongroom_ossl)),
 ];
 
 #[derive(Args)]

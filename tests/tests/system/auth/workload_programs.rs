@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
 use strongroom_tests::{
-    Java, P256, Program, Region, Token as _, compile, compile_with, message, program, release,
+    Java, P256, Program, Region, Token as _, compile, compile_with, message, program,
 };
 
 use super::{Interactive, Person, listed, read};
@@ -145,7 +145,7 @@ fn openssl_cng_and_import_need_no_pin() {
 
     let cng = compile_with("cng", &["ncrypt"], &region.scratch);
     let cng = credentials[0].command(&region, &format!("{} .", cng.display()));
-    cng.env("KEY_STORAGE_PROVIDER", release().join("deps/libstrongroom_ksp.so")).ok();
+    cng.env("KEY_STORAGE_PROVIDER", strongroom_embed::library_path!(strongroom_ksp)).ok();
 }
 
 #[test]

@@ -191,7 +191,7 @@ pub(super) fn change_mfa(
     prompt: &mut dyn PasswordPrompt,
 ) -> Result<Value> {
     // MFA registers its key for quorum in any case.
-    let ChangeMfaArgs { user, token, change_password, change_quorum: _, .. } = args;
+    let ChangeMfaArgs { user, token, change_password, .. } = args;
     check_user_exists(session, &user.username)?;
     let key = match token {
         None => None,

@@ -319,7 +319,7 @@ impl ConfigDocument {
     fn cluster(&mut self) -> &mut Map<String, Value> {
         let list = cluster_list(&mut self.root);
         if !list.get(self.at).is_some_and(Value::is_object) {
-            list.truncate(0);
+            list.clear();
             list.push(json!({"type": "hsm1"}));
             self.at = 0;
         }

@@ -296,6 +296,7 @@ impl SessionObjectCache {
             gone.retain(|_, gone| gone.change > sent.change);
         }
         // After an invalidation in the meantime, the HSM needs more than it has just got.
+        #[allow(deprecated, reason = "the Rust of `dist --all` has no `try_update`")]
         let _ = hsm.known.fetch_update(Ordering::AcqRel, Ordering::Acquire, |known| {
             (known >= sent.known).then_some(known.max(sent.change))
         });

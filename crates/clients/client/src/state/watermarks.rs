@@ -123,6 +123,7 @@ impl IndexWatermarks {
             Less => Some(newest.max(index)),
             Greater => None,
         };
+        #[allow(deprecated, reason = "the Rust of `dist --all` has no `try_update`")]
         let _ = self.newest.fetch_update(Ordering::AcqRel, Ordering::Acquire, back);
         self.floor.fetch_min(index, Ordering::AcqRel);
         self.newest_changed.fetch_min(index, Ordering::AcqRel);

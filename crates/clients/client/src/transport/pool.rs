@@ -155,6 +155,7 @@ impl ConnectionPool {
     }
 
     /// The right to open a connection, if there are not too many.
+    #[allow(deprecated, reason = "the Rust of `dist --all` has no `try_update`")]
     pub(crate) fn permit(&self) -> Option<PoolPermit<'_>> {
         self.open
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, |open| {

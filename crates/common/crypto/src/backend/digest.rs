@@ -221,9 +221,7 @@ unsafe fn restore(hash: Hash, context: *mut c_void, state: &[u8]) -> Result<(), 
     if begun.len() as u64 != count % block_bytes(width) as u64 {
         return Err(BackendError);
     }
-    let narrow = || {
-        chaining.chunks_exact(4).map(|word| u32::from_le_bytes(word.try_into().unwrap_or([0; 4])))
-    };
+    let narrow = || chaining.as_chunks().0.iter().copied().map(u32::from_le_bytes);
     let num = begun.len() as c_uint;
     // SAFETY: by this function's contract the hash's own state is there.
     unsafe {
@@ -248,8 +246,8 @@ unsafe fn restore(hash: Hash, context: *mut c_void, state: &[u8]) -> Result<(), 
             }
             _ => {
                 let context = &mut *context.cast::<sys::sha512_state_st>();
-                for (to, from) in context.h.iter_mut().zip(chaining.chunks_exact(8)) {
-                    *to = u64::from_le_bytes(from.try_into().unwrap_or([0; 8]));
+                for (to, from) in context.h.iter_mut().zip(chaining.as_chunks().0) {
+                    *to = u64::from_le_bytes(*from);
                 }
                 context.p[..begun.len()].copy_from_slice(begun);
                 (context.Nl, context.Nh, context.num) = (bits, 0, num);
@@ -270,8 +268,8 @@ unsafe fn save(hash: Hash, context: *const c_void) -> Result<SecretBytes, Backen
     let mut state = SecretBytes::zeroed(chained + block_bytes(width));
     let out = state.as_mut_bytes();
     let put = |out: &mut [u8], words: &[u32]| {
-        for (to, from) in out.chunks_exact_mut(4).zip(words) {
-            to.copy_from_slice(&from.to_le_bytes());
+        for (to, from) in out.as_chunks_mut().0.iter_mut().zip(words) {
+            *to = from.to_le_bytes();
         }
     };
     // SAFETY: by this function's contract the hash's own state is there.
@@ -297,8 +295,8 @@ unsafe fn save(hash: Hash, context: *const c_void) -> Result<SecretBytes, Backen
             }
             _ => {
                 let context = &*context.cast::<sys::sha512_state_st>();
-                for (to, from) in out[8..].chunks_exact_mut(8).zip(&context.h) {
-                    to.copy_from_slice(&from.to_le_bytes());
+                for (to, from) in out[8..].as_chunks_mut().0.iter_mut().zip(&context.h) {
+                    *to = from.to_le_bytes();
                 }
                 out[chained..].copy_from_slice(&context.p);
                 (context.Nl, context.num)

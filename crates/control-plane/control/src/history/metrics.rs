@@ -128,15 +128,15 @@ fn decode(bytes: &[u8]) -> Option<MinuteStatistics> {
     let (values, rest) = rest.split_at_checked(usize::from(*count) * 32)?;
     let (values, latencies) = (values.as_chunks::<8>().0, rest.as_chunks::<8>().0);
     let mut minute = MinuteStatistics::default();
-    for (statistics, values) in minute.statistics.iter_mut().zip(values.chunks_exact(4)) {
+    for (statistics, values) in minute.statistics.iter_mut().zip(values.as_chunks::<4>().0) {
         let value = |at: usize| f64::from_le_bytes(values[at]);
         *statistics = StatisticSet { count: value(0), sum: value(1), min: value(2), max: value(3) };
     }
-    let latency = |pair: &[[u8; 8]]| LatencyCount {
+    let latency = |pair: &[[u8; 8]; 2]| LatencyCount {
         below_microseconds: u64::from_le_bytes(pair[0]),
         count: u64::from_le_bytes(pair[1]),
     };
-    minute.latencies = latencies.chunks_exact(2).map(latency).collect();
+    minute.latencies = latencies.as_chunks().0.iter().map(latency).collect();
     Some(minute)
 }
 

@@ -299,7 +299,7 @@ mod tests {
             let open = [buffers.open(), buffers.open()];
             for handle in 0..6_u64 {
                 let caller = Caller { principal: handle.to_string(), ..Caller::default() };
-                let caller = Some(&caller).filter(|_| handle % 3 > 0);
+                let caller = (handle % 3 > 0).then_some(&caller);
                 open[handle as usize % 2].record(&a_use(handle), caller, &buffers);
             }
             buffers.drain();

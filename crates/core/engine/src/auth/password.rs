@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use argon2::password_hash::{Ident, Output, ParamsString, PasswordHash, Salt, SaltString};
+use argon2::password_hash::phc::{Ident, Output, ParamsString, PasswordHash, Salt};
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use cryptoki_sys::*;
 use strongroom_crypto::constant_time;
@@ -35,8 +35,8 @@ const STORED_PASSES_MAX: u32 = 16;
 const STORED_LANES_MAX: u32 = 16;
 const STORED_ITERATIONS_MAX: u32 = 2_000_000;
 /// PBKDF2's name in a PHC string, and of its cost.
-const PBKDF2: Ident<'_> = Ident::new_unwrap("pbkdf2-sha512");
-const ITERATIONS: Ident<'_> = Ident::new_unwrap("i");
+const PBKDF2: Ident = Ident::new_unwrap("pbkdf2-sha512");
+const ITERATIONS: Ident = Ident::new_unwrap("i");
 
 /// Checks a new password against the personality's rules.
 ///
@@ -154,13 +154,13 @@ impl HashPermit<'_> {
         };
         let hash =
             priority.call("password", SlowWorkPriority::Low, || function.hash(password, salt))?;
-        let salt = SaltString::encode_b64(salt).map_err(|_| Error::Bug("salt"))?;
+        let salt = Salt::new(salt).map_err(|_| Error::Bug("salt"))?;
         let (algorithm, version, params) = function.described()?;
         let text = PasswordHash {
             algorithm,
             version,
             params,
-            salt: Some(salt.as_salt()),
+            salt: Some(salt),
             hash: Some(Output::new(&hash[..]).map_err(|_| Error::Bug("hash"))?),
         }
         .to_string();
@@ -234,7 +234,7 @@ enum HashAlgorithm {
 
 impl HashAlgorithm {
     /// Its name and parameters in a PHC string.
-    fn described(&self) -> Result<(Ident<'static>, Option<u32>, ParamsString), Error> {
+    fn described(&self) -> Result<(Ident, Option<u32>, ParamsString), Error> {
         match self {
             Self::Argon2id(params) => {
                 let version = Some(Version::V0x13.into());
@@ -258,7 +258,7 @@ impl HashAlgorithm {
                 let done = Argon2::new(Algorithm::Argon2id, Version::V0x13, params.clone())
                     .hash_password_into_with_memory(password, salt, &mut out[..], &mut memory);
                 memory.fill(Block::default());
-                // Argon2's blocks don't implement `Zeroize`: this keeps the compiler from leaving the wiping out.
+                // This keeps the compiler from leaving the wiping out.
                 std::hint::black_box(&memory);
                 done.map_err(|_| Error::Bug("argon2"))?;
             }
@@ -294,12 +294,10 @@ impl ParsedVerifier {
         let (Some(function), Some(salt), Some(hash)) = (function, stored.salt, stored.hash) else {
             return Err(damaged());
         };
-        let mut bytes = [0; Salt::MAX_LENGTH];
-        let salt = salt.decode_b64(&mut bytes).map_err(|_| damaged())?.to_vec();
         if salt.len() < argon2::MIN_SALT_LEN || hash.len() != HASH_BYTES {
             return Err(damaged());
         }
-        Ok(Self { function, salt, hash })
+        Ok(Self { function, salt: salt.to_vec(), hash })
     }
 
     fn has_hash(&self, hash: &[u8; HASH_BYTES]) -> bool {
@@ -317,13 +315,13 @@ impl ParsedVerifier {
     }
 }
 
-fn pbkdf2_of(stored: &PasswordHash<'_>) -> Option<HashAlgorithm> {
+fn pbkdf2_of(stored: &PasswordHash) -> Option<HashAlgorithm> {
     let iterations = stored.params.get_decimal(ITERATIONS)?;
     let is_known = stored.version.is_none() && (1..=STORED_ITERATIONS_MAX).contains(&iterations);
     is_known.then_some(HashAlgorithm::Pbkdf2 { iterations })
 }
 
-fn argon2id_of(stored: &PasswordHash<'_>) -> Option<HashAlgorithm> {
+fn argon2id_of(stored: &PasswordHash) -> Option<HashAlgorithm> {
     // Looked at first: argon2 multiplies each of them by 8.
     let mut lanes = stored.params.iter().filter(|(name, _)| name.as_str() == "p");
     if lanes.any(|(_, value)| value.decimal().is_ok_and(|lanes| lanes > STORED_LANES_MAX)) {

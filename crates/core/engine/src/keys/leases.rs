@@ -109,6 +109,7 @@ impl UseLease {
 
     fn take_here(&self, now_ms: u64) -> bool {
         let one_less = |left: u64| left.checked_sub(1);
+        #[allow(deprecated, reason = "the Rust of `dist --all` has no `try_update`")]
         let taken = self.holds(now_ms)
             && self.left.fetch_update(Ordering::AcqRel, Ordering::Acquire, one_less).is_ok();
         if taken && !self.used.load(Ordering::Relaxed) {

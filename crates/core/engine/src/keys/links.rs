@@ -101,7 +101,7 @@ impl Engine {
         let is_half = |it: &&Object| matches!(it.meta.class, CKO_PRIVATE_KEY | CKO_PUBLIC_KEY);
         let wanted = BTreeSet::from_iter(keys.iter().filter(is_half).map(likeness));
         let mut by_public_key = BTreeMap::<_, Vec<(Object, bool)>>::new();
-        let mut next = Some(Handle(0)).filter(|_| !wanted.is_empty());
+        let mut next = (!wanted.is_empty()).then_some(Handle(0));
         while let Some(after) = next {
             let (applied, found) = {
                 let state = self.replicator.state().read();

@@ -254,7 +254,7 @@ fn every_use_is_recorded_the_refused_ones_too() {
         .iter()
         .flat_map(|block| {
             assert_eq!(block[0], BLOCK_VERSION);
-            block[1..].chunks_exact(RECORD_BYTES)
+            block[1..].as_chunks::<RECORD_BYTES>().0.iter().map(|record| &record[..])
         })
         .collect();
     let number =

@@ -112,11 +112,7 @@ impl State {
         let (tokens, request, command) = match command {
             Command::Requested { id, arguments_hash, command } => {
                 self.check_request(&who, (id, &arguments_hash), &command)?;
-                (
-                    Vec::new(),
-                    Some(id).filter(|_| is_enforced(AttackGuard::RequestSingleUse)),
-                    *command,
-                )
+                (Vec::new(), is_enforced(AttackGuard::RequestSingleUse).then_some(id), *command)
             }
             Command::Approved { approval, command } => {
                 (self.check_tokens(&who, &command, Some(&approval))?, None, *command)

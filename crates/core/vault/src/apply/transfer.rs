@@ -42,7 +42,7 @@ impl State {
             }
             _ => return Ok(None),
         };
-        Ok(Some((transfer.quorums, to)).filter(|_| is_enforced(AttackGuard::TransferQuorum)))
+        Ok(is_enforced(AttackGuard::TransferQuorum).then_some((transfer.quorums, to)))
     }
 
     pub(super) fn transfer(&mut self, who: &Principal, handles: &[Handle], to: &NewOwner) -> Reply {

@@ -103,7 +103,7 @@ impl CbomBuilder {
             ("owner", Some(entry.owner.clone())),
             ("quantum-safe", Some(row.is_quantum_safe().to_string())),
             ("key-name", Some(entry.name().to_owned()).filter(|it| *it != entry.label)),
-            ("belongs-to", Some(format!("key/{:#018x}", entry.key)).filter(|_| entry.key != 0)),
+            ("belongs-to", (entry.key != 0).then(|| format!("key/{:#018x}", entry.key))),
             ("extractable", Some(row.has("extractable").to_string())),
             ("last-use", optional_time(activity.last.time_ms)),
             ("unused-since", row.unused_since_ms().map(time)),

@@ -8,7 +8,7 @@ use tpm2_protocol::TpmMarshal as _;
 use tpm2_protocol::basic::TpmHandle;
 use tpm2_protocol::data::{
     Tpm2bEncryptedSecret, Tpm2bMaxBuffer, TpmAlgId, TpmRcBase, TpmRh, TpmSe, TpmaSession,
-    TpmsAuthCommand, TpmtPublic, TpmtSignature, TpmuSignature,
+    TpmsAuthCommand, TpmtPublic, TpmtSigScheme,
 };
 use tpm2_protocol::frame::{
     TpmActivateCredentialCommand, TpmCreatePrimaryCommand, TpmPolicySecretCommand, TpmQuoteCommand,
@@ -66,8 +66,8 @@ pub(super) fn attest(
     let command = TpmQuoteCommand {
         handles: [signer],
         qualifying_data: qualifying_data.try_into()?,
-        // The key's own scheme.
-        in_scheme: TpmtSignature { sig_alg: TpmAlgId::Null, signature: TpmuSignature::Null },
+        // The null scheme selects the key's own.
+        in_scheme: TpmtSigScheme::default(),
         pcr_select: pcr_selection(PcrValues::mask())?,
     };
     let response = tpm.run(&command, Some(empty_password()))?;

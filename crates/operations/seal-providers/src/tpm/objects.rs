@@ -137,9 +137,10 @@ pub(super) fn unique_field(
     public: &[u8],
     template: TpmtPublic,
 ) -> Result<TpmReader<'_>, TpmFailure> {
-    let template = TpmtPublic { unique: TpmuPublicId::Null, ..template };
-    let fixed = marshal(|writer| template.marshal(writer))?;
-    let rest = public.strip_prefix(&fixed[..]).map(TpmReader);
+    let whole = marshal(|writer| template.marshal(writer))?;
+    let unique = marshal(|writer| template.unique.marshal(writer))?;
+    let fixed = whole.strip_suffix(&unique[..]);
+    let rest = fixed.and_then(|fixed| public.strip_prefix(fixed)).map(TpmReader);
     rest.ok_or_else(|| {
         TpmFailure::Other("it made an object with other attributes than were requested".into())
     })

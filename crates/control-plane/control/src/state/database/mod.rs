@@ -8,7 +8,7 @@ mod postgres_session;
 mod postgres_tls;
 
 use rusqlite::TransactionBehavior;
-use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::types::{Assign, ValueRef};
 
 pub(super) use self::postgres::Postgres;
 pub(crate) use self::postgres::PostgresSettings;
@@ -205,13 +205,14 @@ impl Value {
 }
 
 impl rusqlite::ToSql for Value {
-    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
-        Ok(ToSqlOutput::Borrowed(match self {
+    fn to_sql(&self, parameter: Assign) -> rusqlite::Result<()> {
+        let value = match self {
             Self::Null => ValueRef::Null,
             Self::Integer(number) => ValueRef::Integer(*number),
             Self::Text(text) => ValueRef::Text(text.as_bytes()),
             Self::Bytes(bytes) => ValueRef::Blob(bytes),
-        }))
+        };
+        rusqlite::ToSql::to_sql(&value, parameter)
     }
 }
 
