@@ -8,6 +8,7 @@ import atexit
 import itertools
 import json
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -50,6 +51,15 @@ def new_address():
     return f"10.88.{number // 250}.{number % 250 + 1}"
 
 
+def linked_files(program):
+    """The loader and libraries of a program, by their paths in a root without ld.so.conf: all libraries go beside libc."""
+    output = run("ldd", program)
+    libraries = dict(re.findall(r"(\S+) => (/\S+)", output))
+    directory = os.path.dirname(libraries.get("libc.so.6", ""))
+    loaders = re.findall(r"^\s*(/\S+) \(0x", output, re.MULTILINE)
+    return {f"{directory}/{name}": path for name, path in libraries.items()} | {path: path for path in loaders}
+
+
 class Image:
     """The archive of `cargo xtask dist --image`; or, faster, the same configuration around a built `strongroom`."""
 
@@ -67,8 +77,8 @@ class Image:
         return json.loads((self.folder / manifest["Config"]).read_text())["config"]
 
     def _lay_out(self, program):
-        linked = run("ldd", program).split()
-        files = {path: path for path in [*linked, "/etc/ssl/certs/ca-certificates.crt"] if path.startswith("/")}
+        certificates = "/etc/ssl/certs/ca-certificates.crt"
+        files = {**linked_files(program), certificates: certificates}
         for inside, source in {**files, "/usr/bin/strongroom": program}.items():
             target = self.root / inside.lstrip("/")
             target.parent.mkdir(parents=True, exist_ok=True)

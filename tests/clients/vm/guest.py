@@ -17,7 +17,7 @@ import sys
 import time
 from pathlib import Path
 
-from containers.runner import GATEWAY
+from containers.runner import GATEWAY, linked_files
 from harness import run, shell, wait_for
 
 ADDRESS = "10.88.255.2"
@@ -115,9 +115,9 @@ class Root:
     def add_program(self, source, inside):
         """Copies a program or library of this machine, with the libraries that it needs and the root lacks."""
         self.copy(source, inside)
-        for library in re.findall(r"(/\S+) \(0x", run("ldd", source)):
-            if not os.path.lexists(f"{self.path}{library}"):
-                self.copy(library, library)
+        for place, library in linked_files(source).items():
+            if not os.path.lexists(f"{self.path}{place}"):
+                self.copy(library, place)
 
     def add_busybox(self):
         self.copy(shutil.which("busybox"), "/usr/local/bin/busybox")

@@ -81,10 +81,24 @@ impl Platform {
         }
         let files = ["strongroom", MODULE].map(|file| self.release.join(file));
         let output = stdout_of(Command::new("ldd").args(files))?;
-        let paths = output.split_whitespace().filter(|word| !word.ends_with(':'));
-        let paths: BTreeSet<&str> = paths.filter_map(|word| word.strip_prefix('/')).collect();
-        Ok(paths.into_iter().map(|path| (Path::new("/").join(path), path.into())).collect())
+        linked_files(&output).ok_or_else(|| format!("ldd names no libc.so.6:\n{output}"))
     }
+}
+
+/// The files in `ldd`'s output, each with its path in a root file system. That has no `ld.so.conf`, so all libraries go
+/// beside the C library, even those of a compiler that is installed elsewhere.
+fn linked_files(ldd: &str) -> Option<Vec<(PathBuf, PathBuf)>> {
+    let mut files = BTreeSet::new();
+    let libc = ldd.split_whitespace().find(|word| word.ends_with("/libc.so.6"))?;
+    for line in ldd.lines() {
+        let (file, place) = match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [name, "=>", file, _] => (file, Path::new(libc).with_file_name(name)),
+            [loader, _] if loader.starts_with('/') => (loader, loader.into()),
+            _ => continue,
+        };
+        files.insert((file.into(), place.strip_prefix("/").ok()?.to_owned()));
+    }
+    Some(files.into_iter().collect())
 }
 
 /// Rust's target for Linux on an architecture.
@@ -98,4 +112,25 @@ pub(super) fn newest_glibc(files: impl IntoIterator<Item = PathBuf>) -> Result<u
     let minor = |rest: &str| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
     let newest = versions.split("GLIBC_2.").skip(1).filter_map(minor).max();
     newest.ok_or_else(|| "readelf finds no version of glibc in the built files".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn library_from_another_directory_goes_beside_libc() {
+        let ldd = "/build/strongroom:
+            linux-vdso.so.1 (0x1)
+            libgcc_s.so.1 => /opt/gcc/lib/libgcc_s.so.1 (0x2)
+            libc.so.6 => /lib/x86_64-linux-gnu/libc.so.6 (0x3)
+            /lib64/ld-linux-x86-64.so.2 (0x4)";
+        let expected = [
+            ("/lib/x86_64-linux-gnu/libc.so.6", "lib/x86_64-linux-gnu/libc.so.6"),
+            ("/lib64/ld-linux-x86-64.so.2", "lib64/ld-linux-x86-64.so.2"),
+            ("/opt/gcc/lib/libgcc_s.so.1", "lib/x86_64-linux-gnu/libgcc_s.so.1"),
+        ];
+        let expected = expected.map(|(file, place)| (file.into(), place.into()));
+        assert_eq!(linked_files(ldd).unwrap(), expected);
+    }
 }
