@@ -16,7 +16,8 @@ pub fn compile_for_windows(name: &str, end: &str, scratch: &Scratch) -> PathBuf 
     let source = client(name);
     let target = scratch.file(&format!("{name}{end}"));
     program("x86_64-w64-mingw32-gcc")
-        .args(["-std=c11", "-O1", "-Wall", "-Wextra", "-Werror"])
+        // Debian's MinGW is GCC 12, which has this name for C23.
+        .args(["-std=c2x", "-O1", "-Wall", "-Wextra", "-Werror"])
         .args((end == ".dll").then_some("-shared"))
         .arg("-o")
         .arg(&target)
@@ -46,7 +47,7 @@ pub fn compile_with(name: &str, others: &[&str], scratch: &Scratch) -> PathBuf {
     let source = |name: &&str| clients.join(name).with_extension("c");
     let target = scratch.file(name);
     program("cc")
-        .args(["-std=c11", "-D_GNU_SOURCE", "-O1", "-g", "-pthread"])
+        .args(["-std=c23", "-D_GNU_SOURCE", "-O1", "-g", "-pthread"])
         .args(["-Wall", "-Wextra", "-Werror"])
         .arg("-I")
         .arg(tests.join("../include"))

@@ -56,8 +56,7 @@ pub use scenario::{client, path_with, scenario, servers_python, servers_scenario
 pub use scratch::Scratch;
 pub use site::Site;
 pub use suites::{
-    GoSuite, PythonSuite, conda, moto_server, newer_python_with, node_with, python_with,
-    shared_pip, skipped,
+    GoSuite, PythonSuite, conda, moto_server, node_with, python_with, shared_pip, skipped,
 };
 pub use tls::{TlsServer, free_port};
 pub use token::{LocalToken, SO_PIN, USER_PIN};

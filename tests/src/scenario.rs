@@ -27,7 +27,7 @@ pub fn scenario(python: Program, name: &str) -> Program {
 /// Python with PyKCS11, boto3 and PyKMIP.
 #[must_use]
 pub fn servers_python() -> PathBuf {
-    python_with(&kept("servers-2"), &["PyKCS11==1.5.20", "boto3==1.43.11", "pykmip==0.11.0"])
+    python_with(&kept("servers"), &["PyKCS11==1.6.2", "boto3==1.45.14", "pykmip==0.11.0"])
 }
 
 /// A scenario of `tests/clients/servers`, with a loopback network of its own.

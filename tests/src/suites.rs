@@ -5,9 +5,6 @@ use std::path::{Path, PathBuf};
 
 use crate::{Program, alone_in, client, kept, program, program_at};
 
-/// Every user can reach it, and it is built with optimisations that a Python from pyenv lacks.
-const SYSTEM_PYTHON: &str = "/usr/bin/python3";
-
 /// The names in a list of `tests/suites`; a line that begins with `#` is a reason.
 ///
 /// # Panics
@@ -26,66 +23,15 @@ pub fn skipped(list: &str) -> Vec<String> {
 /// If the download from PyPI fails.
 #[must_use]
 pub fn python_with(folder: &Path, packages: &[&str]) -> PathBuf {
-    environment_with(folder, packages, || base_python().args(["-m", "venv", "--without-pip"]))
-}
-
-/// The system's Python if it is new enough, else the one on the `PATH`.
-fn base_python() -> Program {
-    let check = ["-c", "import sys, venv; assert sys.version_info >= (3, 11)"];
-    let ran = program(SYSTEM_PYTHON).args(check).into_command().output();
-    program(if ran.is_ok_and(|it| it.status.success()) { SYSTEM_PYTHON } else { "python3" })
-}
-
-/// The copy of pip that the environments of [`python_with`] share: it takes longer to install than most packages. Give it `--python`.
-///
-/// # Panics
-/// If Python has no `venv`.
-#[must_use]
-pub fn shared_pip() -> PathBuf {
-    let folder = kept("pip");
-    let _alone = alone_in(&folder);
-    let ready = folder.join("ready");
-    if !ready.exists() || !folder.join("bin/python").exists() {
-        // Debian's own Python lacks pip unless python3-venv is installed.
-        let has_pip = base_python().args(["-c", "import ensurepip"]).output().status.success();
-        let python = if has_pip { base_python() } else { program("python3") };
-        python.args(["-m", "venv", "--clear"]).arg(&folder).ok();
-        std::fs::write(ready, "").expect("a mark");
-    }
-    folder.join("bin/pip")
-}
-
-fn pip(python: &Path) -> Program {
-    let own = python.with_file_name("pip");
-    let pip = if own.exists() { own } else { shared_pip() };
-    program_at(&pip).args(["-q", "--disable-pip-version-check", "--python"]).arg(python)
-}
-
-/// Like [`python_with`], with Python 3.12 or newer. It has its own pip, since Python 3.11's may not run there.
-///
-/// # Panics
-/// If the system has neither such a Python nor `micromamba`.
-#[must_use]
-pub fn newer_python_with(folder: &Path, packages: &[&str]) -> PathBuf {
-    environment_with(folder, packages, || newer_python().args(["-m", "venv"]))
-}
-
-/// The one on the `PATH` if it is new enough, else conda-forge's.
-fn newer_python() -> Program {
-    let check = ["-c", "import sys, ensurepip; assert sys.version_info >= (3, 12)"];
-    if program("python3").args(check).output().status.success() {
-        return program("python3");
-    }
-    program_at(&conda("python-3.12", &["python=3.12"]).join("bin/python3"))
-}
-
-fn environment_with(folder: &Path, packages: &[&str], venv: impl FnOnce() -> Program) -> PathBuf {
     let _alone = alone_in(folder);
     let python = folder.join("venv/bin/python");
     let ready = folder.join("venv/ready");
     // The link leads nowhere if another user has made it with a Python of their own.
     if !ready.exists() || !python.exists() {
-        venv().arg("--clear").arg(folder.join("venv")).ok();
+        base_python()
+            .args(["-m", "venv", "--without-pip", "--clear"])
+            .arg(folder.join("venv"))
+            .ok();
     }
     // A test may need more packages than the first user of the folder did.
     let mut there = std::fs::read_to_string(&ready).unwrap_or_default();
@@ -102,10 +48,37 @@ fn environment_with(folder: &Path, packages: &[&str], venv: impl FnOnce() -> Pro
     python
 }
 
+/// The Python on the `PATH`. pyenv reads its version from the repository's `.python-version`.
+fn base_python() -> Program {
+    let ask = ["-c", "import os, sys; print(os.path.realpath(sys.executable))"];
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
+    program(program("python3").args(ask).dir(repository).text().trim_end())
+}
+
+/// The copy of pip that the environments of [`python_with`] share: it takes longer to install than most packages. Give it `--python`.
+///
+/// # Panics
+/// If Python has no `venv`.
+#[must_use]
+pub fn shared_pip() -> PathBuf {
+    let folder = kept("pip");
+    let _alone = alone_in(&folder);
+    let ready = folder.join("ready");
+    if !ready.exists() || !folder.join("bin/python").exists() {
+        base_python().args(["-m", "venv", "--clear"]).arg(&folder).ok();
+        std::fs::write(ready, "").expect("a mark");
+    }
+    folder.join("bin/pip")
+}
+
+fn pip(python: &Path) -> Program {
+    program_at(&shared_pip()).args(["-q", "--disable-pip-version-check", "--python"]).arg(python)
+}
+
 /// moto's server, which stands in for S3 and Lambda.
 #[must_use]
 pub fn moto_server() -> PathBuf {
-    let packages = ["moto[s3,awslambda]==5.2.7", "flask==3.1.3", "flask-cors==6.0.5"];
+    let packages = ["moto[s3,awslambda]==5.2.7", "flask==3.1.3", "flask-cors==6.1.0"];
     python_with(&kept("moto-5.2.7"), &packages).with_file_name("moto_server")
 }
 
@@ -185,7 +158,7 @@ impl PythonSuite {
     /// If the download from PyPI fails.
     #[must_use]
     pub fn pykcs11() -> Self {
-        let suite = Self::installed("pykcs11", "1.5.20", "test", &["asn1crypto==1.5.1"]);
+        let suite = Self::installed("pykcs11", "1.6.2", "test", &["asn1crypto==1.5.1"]);
         Self { options: &["-p", "softhsm_version"], ..suite }
     }
 
@@ -197,7 +170,7 @@ impl PythonSuite {
     ) -> Self {
         let folder = kept(&format!("{name}-{version}"));
         let package = format!("{name}=={version}");
-        let tools = ["pytest==9.2.0", "cryptography==50.0.2"];
+        let tools = ["pytest==9.2.0", "cryptography==51.0.1"];
         let python =
             python_with(&folder, &[&[package.as_str()], tools.as_slice(), needed].concat());
         let alone = alone_in(&folder);

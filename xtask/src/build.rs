@@ -68,9 +68,7 @@ fn fips() -> Result {
     let tools =
         [("go", "version"), ("cmake", "--version"), ("c++", "--version"), ("perl", "--version")];
     if let Some((tool, _)) = tools.iter().find(|(tool, question)| !answers(tool, &[question])) {
-        return Err(format!(
-            "the FIPS module's build needs {tool} (Debian: apt-get install golang-go cmake g++ perl)"
-        ));
+        return Err(format!("the FIPS module's build needs {tool} on the PATH"));
     }
     run(with_java().args([
         "--locked",
@@ -164,7 +162,8 @@ pub(crate) fn windows_release() -> PathBuf {
 pub(crate) fn windows() -> Result {
     run(cargo(&["build", "--release", "-p", "strongroom-ksp", "--features", "tools"])
         .args(["-Zbuild-std=std,panic_unwind", "--target", WINDOWS])
-        .args(["--target-dir", "target/windows"])
+        // Debian's compiler is older than `rust-version`.
+        .args(["--ignore-rust-version", "--target-dir", "target/windows"])
         .env("RUSTC", "/usr/bin/rustc")
         .env("RUSTC_BOOTSTRAP", "1"))
 }

@@ -9,12 +9,13 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use crate::run::{Result, answers, files_below, root, run};
+use crate::toolchains::JDK_VERSION;
 
 /// The provider's file.
 pub(crate) const JAR: &str = "strongroom-jce.jar";
 /// Its native half.
 pub(crate) const LIBRARY: &str = "libstrongroom_jce.so";
-/// The oldest Java that it runs on.
+/// The oldest Java that it runs on, as in every release: applications choose their JVM.
 const RELEASE: &str = "17";
 /// The time of every entry, so that two builds give the same bytes.
 const DATE: &str = "2000-01-01T00:00:00Z";
@@ -26,10 +27,8 @@ pub(crate) fn jar(release: &Path) -> Result {
 
 /// Builds it in `release`, with the native library from each architecture's folder.
 pub(crate) fn jar_with(release: &Path, builds: &[(&str, PathBuf)]) -> Result {
-    if !answers("javac", &["--release", RELEASE, "-version"]) {
-        eprintln!(
-            "xtask: no JDK {RELEASE} or later, so {JAR} was NOT built (Debian: openjdk-17-jdk-headless)"
-        );
+    if !answers("javac", &["--release", &JDK_VERSION.to_string(), "-version"]) {
+        eprintln!("xtask: no JDK {JDK_VERSION} or later on the PATH, so {JAR} was NOT built");
         return Ok(());
     }
     let main = root().join("clients/java/src/main");
@@ -58,7 +57,7 @@ pub(crate) fn jar_with(release: &Path, builds: &[(&str, PathBuf)]) -> Result {
     run(Command::new("javac")
         // Otherwise the JVM generates code for each shape of `a + b` at each start.
         .arg("-XDstringConcat=inline")
-        // Declarations of the KEM API, which not every JDK has for this release. They stay out of the jar.
+        // Declarations of the KEM API, which javac lacks for this release. They stay out of the jar.
         .args(["-implicit:none", "--patch-module"])
         .arg(format!("java.base={}", main.with_file_name("compile-only").display()))
         .args(["--release", RELEASE, "-encoding", "UTF-8", "-Xlint:all", "-Werror", "-d"])

@@ -19,12 +19,14 @@ mod progress;
 mod release_check;
 mod released;
 mod run;
+mod rust;
 mod scripts;
 mod sim;
 mod suites;
 mod supervisor;
 mod test;
 mod tidy;
+mod toolchains;
 mod verify;
 
 use std::process::ExitCode;
@@ -65,7 +67,7 @@ cargo xtask COMMAND
   reproduce [--all]  build and pack the last commit in two new folders, and compare the bytes
   verify             format, lints, dependencies, docs, tidiness; writes nothing outside target/
   verify --oldest-rust
-                     check all code with the oldest supported Rust, which micromamba fetches into target/
+                     check the product with the Rust of dist --all, which micromamba fetches into target/
   fix                fix the findings of verify that a tool can fix
   bench [NAME]       ratios against the raw library and peers of the same run; writes JSON
   bench --against VERSION [--rounds N] [NAME]

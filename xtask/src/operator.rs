@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::run::{Result, root, run};
 use crate::{build, released, scripts};
 
-const PACKAGES: [&str; 3] = ["PyKCS11==1.5.20", "boto3==1.43.11", "pykmip==0.11.0"];
+const PACKAGES: [&str; 3] = ["PyKCS11==1.6.2", "boto3==1.45.14", "pykmip==0.11.0"];
 
 /// Passes its arguments on to `run.py`. With `--programs` it builds nothing.
 pub(crate) fn operator(arguments: &[String]) -> Result {

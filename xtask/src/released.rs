@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::build::{MODULE, PROVIDER, SOFTHSM2_MODULE};
-use crate::run::{Result, at, cargo, clear, entries, make, root, run};
+use crate::run::{Result, at, clear, entries, make, root, run};
+use crate::rust::Rust;
 
 /// Tests name this command when they are skipped for lack of a release's programs.
 pub(crate) const COMMAND: &str = "cargo xtask released";
@@ -160,7 +161,9 @@ fn build(version: &str, work: &Path) -> Result {
             format!("{e}. A shallow clone lacks that commit: run `git fetch --unshallow`")
         })?;
     run(Command::new("tar").arg("-xf").arg(&archive).current_dir(work))?;
-    run(cargo(&["build", "--release", "--locked", "--target-dir", "target"])
+    // The releases up to 0.5.0 rely on a layout of `target` that cargo 1.100 no longer has.
+    run(Rust::oldest()?
+        .cargo(&["build", "--release", "--locked", "--target-dir", "target"])
         .env("CARGO_INCREMENTAL", "0")
         .current_dir(work))?;
 

@@ -11,7 +11,7 @@ use crate::{debian, tidy};
 
 const RUFF_VERSION: &str = "0.17.8";
 const MYPY_VERSION: &str = "2.5.0";
-const OXLINT_VERSION: &str = "1.99.0";
+const OXLINT_VERSION: &str = "1.101.0";
 
 const EXEMPTIONS: &str = include_str!("../lint-exemptions.txt");
 
@@ -112,7 +112,10 @@ pub(crate) fn from_pypi(environment: &str, program: &str, packages: &[&str]) -> 
     let folder = tools().join(environment);
     let (marker, installed) = (folder.join("installed"), packages.join("\n"));
     if !fs::read_to_string(&marker).is_ok_and(|found| found == installed) {
-        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&folder))?;
+        run(Command::new("python3")
+            .args(["-m", "venv", "--clear"])
+            .arg(&folder)
+            .current_dir(root()))?;
         let install = ["-m", "pip", "-q", "install", "--no-cache-dir"];
         run(Command::new(folder.join("bin/python")).args(install).args(packages))?;
         fs::write(&marker, installed).map_err(at(&marker))?;

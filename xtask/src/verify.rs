@@ -4,9 +4,13 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::run::{Result, cargo, root, run, stdout_of};
+use crate::rust::Rust;
 use crate::{dependencies, scripts, tidy};
 
 const CLIPPY: &[&str] = &["clippy", "--release", "--workspace", "--all-targets"];
+
+/// The packages that the oldest Rust never compiles.
+const TOOLING: [&str; 4] = ["strongroom-bench", "strongroom-sim", "strongroom-tests", "xtask"];
 
 /// Format, lints, dependencies, docs, tidiness; or with `--oldest-rust`, that check alone.
 pub(crate) fn verify(arguments: &[String]) -> Result {
@@ -47,16 +51,11 @@ pub(crate) fn check_with_compiler() -> Result {
         .env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"))
 }
 
-/// Has the oldest supported compiler, from conda-forge, check all code.
+/// Has the Rust of `dist --all` check the product and the fuzz targets.
 fn check_with_oldest_rust() -> Result {
-    let prefix = dependencies::from_conda("rust", env!("CARGO_PKG_RUST_VERSION"))?;
-    run(Command::new(prefix.join("bin/cargo"))
-        .args(["check", "--locked", "--workspace", "--all-targets"])
-        .args(["--target-dir", "target/oldest-rust"])
-        .env("RUSTC", prefix.join("bin/rustc"))
-        // `cargo xtask` has put its own compiler's libraries there.
-        .env_remove("LD_LIBRARY_PATH")
-        .current_dir(root()))
+    run(Rust::oldest()?
+        .cargo(&["check", "--locked", "--workspace", "--target-dir", "target/oldest-rust"])
+        .args(TOOLING.iter().flat_map(|package| ["--exclude", package])))
 }
 
 /// Prints the result of [`check_sources`].

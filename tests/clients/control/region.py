@@ -255,7 +255,7 @@ def clock(seconds):
     source = os.path.join(os.path.dirname(os.path.abspath(__file__)), "clock.c")
     library = os.path.join(DIR, "clock.so")
     if not os.path.exists(library):
-        run("cc", "-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o", library, source, "-ldl")
+        run("cc", "-std=c23", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o", library, source, "-ldl")
     return {"LD_PRELOAD": library, "CLOCK_SECONDS": str(seconds)}
 
 

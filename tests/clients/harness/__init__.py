@@ -4,6 +4,7 @@
 `harness.namespaces` gives a scenario a network of its own.
 """
 
+import multiprocessing
 import os
 
 from .cases import case, finish, for_each, raises, run_cases
@@ -14,3 +15,6 @@ __all__ = ["IS_FULL", "attempt", "case", "execute", "failure", "finish", "for_ea
            "shell", "strongroom", "wait_for"]
 
 IS_FULL = os.environ.get("STRONGROOM_FULL") == "1"
+
+# The default method would run a scenario's top level again in each child.
+multiprocessing.set_start_method("fork")

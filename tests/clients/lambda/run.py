@@ -30,18 +30,15 @@ DEATHS = ["reject with tcp reset", "drop"]
 VARIABLES = {"STRONGROOM_CONFIG": "/var/task/client.json", "CLOUDHSM_PIN": "crypto_user:test-password",
              "OPENSSL_CONF": "/opt/etc/strongroom/openssl.cnf", "PATH": "/usr/bin:/usr/sbin"}
 JDK = Path(shutil.which("java")).resolve().parents[1]
-JDK_25 = next(Path("/usr/lib/jvm").glob("*-25-*"), None)
 # A JVM reserves far more addresses than it uses, so it is told the limit instead. Every function's peak is checked.
-JAVA = (f"bin/java -XX:MaxRAM={MEMORY_BYTES} -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "
+JAVA = (f"{JDK}/bin/java --enable-native-access=ALL-UNNAMED -XX:MaxRAM={MEMORY_BYTES} -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "
         "-cp /var/task/function.jar:/opt/java/lib/strongroom-jce.jar")
-JAVA_25 = f"{JDK_25}/{JAVA} --enable-native-access=ALL-UNNAMED"
 FUNCTIONS = {
     "PKCS#11": f"prlimit --as={MEMORY_BYTES} /var/task/pkcs11",
     "OpenSSL": f"prlimit --as={MEMORY_BYTES} /var/task/openssl",
-    "Java": f"{JDK}/{JAVA} Function",
+    "Java": f"{JAVA} Function",
+    "Java, AOT cache": f"{JAVA} -XX:AOTMode=on -XX:AOTCache=/var/task/function.aot Function",
 }
-if JDK_25:
-    FUNCTIONS["Java 25, AOT cache"] = f"{JAVA_25} -XX:AOTMode=on -XX:AOTCache=/var/task/function.aot Function"
 
 
 def prepare(strongroom, layer):
@@ -61,16 +58,15 @@ def prepare(strongroom, layer):
     for name in pkcs11 openssl; do
         cc -Wall -Werror -I /usr/include/p11-kit-1/p11-kit -o root/var/task/$name {HERE}/$name.c -Wl,--as-needed -lcrypto
     done
-    javac -cp 'root/opt/java/lib/*' --release 17 -d . {HERE}/*.java
+    javac -cp 'root/opt/java/lib/*' -d . {HERE}/*.java
     jar -cf root/var/task/function.jar *.class
     chmod -R a+rX root
     mount --bind root root
     for folder in /usr /lib* /etc /proc /dev {JDK}; do mkdir -p root$folder; mount --bind -o ro $folder root$folder; done
     nft 'add table ip pause; add chain ip pause dead {{ type filter hook input priority 0; }}'
     """)
-    if JDK_25:
-        training = f"chroot root {JAVA_25} -XX:AOTCacheOutput=/var/task/function.aot Function"
-        run(*training.split(), env=VARIABLES, inherit_env=False, input=b"x", text=False)
+    training = f"chroot root {JAVA} -XX:AOTCacheOutput=/var/task/function.aot Function"
+    run(*training.split(), env=VARIABLES, inherit_env=False, input=b"x", text=False)
     shell("mount -o remount,bind,ro root")
 
 
@@ -81,7 +77,7 @@ def start(command):
 
 def empty_java_ms():
     begin = time.perf_counter()
-    with start(f"{JDK}/{JAVA} Empty") as java:
+    with start(f"{JAVA} Empty") as java:
         assert java.stdout.read(1) == b"\n"
         return 1000 * (time.perf_counter() - begin)
 

@@ -140,8 +140,7 @@ def mechanisms_are_listed_in_the_configured_order():
     shell(f"echo slots.mechanisms = {','.join(names)} >> $SOFTHSM2_CONF")
     with library() as module:
         listed = module.getMechanismList(module.getSlotList()[0])
-        # PyKCS11 1.5.20 appends CKM_ML_DSA to every list.
-        assert listed[:-1] == names, listed
+        assert listed == names, listed
 
 
 def a_damaged_token_does_not_hide_the_others():

@@ -41,7 +41,7 @@ NUMBERS = count()
 
 
 def make_images():
-    run("cc", "-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-static", "-o", "probe",
+    run("cc", "-std=c23", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-static", "-o", "probe",
         Path(__file__).with_name("appliance_probe.c"))
     make_image("genuine", PROGRAMS)
     probes = dict.fromkeys(["init", "usr/bin/strongroom", "usr/bin/probe"], "probe")

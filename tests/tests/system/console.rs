@@ -10,9 +10,9 @@ pub(crate) fn script(name: &str) -> Program {
 
 /// `packages` go into the Python environment of this name.
 fn script_with(name: &str, environment: &str, packages: &[&str]) -> Program {
-    let packages = [&["playwright==1.66.1", "boto3==1.43.11"], packages].concat();
+    let packages = [&["playwright==1.66.1", "boto3==1.45.14"], packages].concat();
     let python = without_aws(program_at(&python_with(&kept(environment), &packages)));
-    let axe = node_with(&kept("axe-core-4.14.1"), &["axe-core@4.14.1"]).join("axe-core/axe.min.js");
+    let axe = node_with(&kept("axe-core-4.14.2"), &["axe-core@4.14.2"]).join("axe-core/axe.min.js");
     let script = scenario(python, &format!("console/{name}"));
     let directory = script.work_dir();
     script
@@ -48,6 +48,6 @@ fn only_a_signed_in_viewer_acts_and_only_with_their_keys_rights() {
 #[ignore = "a long form that needs root for a network namespace: cargo xtask test --full --system"]
 fn auditor_reads_keys_users_and_records_of_servers() {
     let packages =
-        ["PyKCS11==1.5.20", "pykmip==0.11.0", "cyclonedx-python-lib[json-validation]==11.14.0"];
+        ["PyKCS11==1.6.2", "pykmip==0.11.0", "cyclonedx-python-lib[json-validation]==11.14.0"];
     script_with("auditor", "playwright-1.66.1-servers", &packages).passes();
 }

@@ -19,7 +19,7 @@ pub(crate) fn python() -> &'static Path {
 
 /// The same Python, with more packages.
 pub(crate) fn python_and(more: &[&str]) -> PathBuf {
-    python_with(&kept("awscli-1.45.11"), &[&["awscli==1.45.11", "boto3==1.43.11"], more].concat())
+    python_with(&kept("awscli-1.46.3"), &[&["awscli==1.46.3", "boto3==1.45.14"], more].concat())
 }
 
 /// A scenario with a region of its own, in which it starts and ends control planes.
@@ -252,7 +252,7 @@ fn awss_getting_started_guide_works_with_its_cli_on_a_region_of_up() {
 #[ignore = "a long form: cargo xtask test --full"]
 fn the_sdk_of_awss_terraform_provider_applies_plans_and_destroys() {
     let region = Region::up("go-sdk");
-    let built = go_program("aws-sdk-go-v2-cloudhsmv2-1.35.0", &client("control/go"));
+    let built = go_program("aws-sdk-go-v2-cloudhsmv2-1.43.5", &client("control/go"));
     let output =
         without_aws(region.program(built.to_str().expect("a path"))).args(subnets(&region)).text();
     assert!(output.contains("applied, planned, destroyed\nmetrics in CBOR"), "{output}");
@@ -274,13 +274,13 @@ fn the_sdks_for_javascript_and_java_make_find_and_delete_clusters() {
     let ended = |program: Program| assert!(program.args(subnets(&region)).text().contains(output));
 
     let packages = node_with(
-        &kept("aws-sdk-js-cloudhsm-v2-3.332.0"),
-        &["@aws-sdk/client-cloudhsm-v2@3.332.0"],
+        &kept("aws-sdk-js-cloudhsm-v2-3.1188.0"),
+        &["@aws-sdk/client-cloudhsm-v2@3.1188.0"],
     );
     let node = without_aws(region.program("node")).env("NODE_PATH", packages);
     ended(node.arg(client("control/js/life.js")));
 
-    let packages = node_with(&kept("aws-sdk-js-2.1692.0"), &["aws-sdk@2.1692.0"]);
+    let packages = node_with(&kept("aws-sdk-js-2.1693.0"), &["aws-sdk@2.1693.0"]);
     let node = without_aws(region.program("node")).env("NODE_PATH", packages);
     let expected =
         format!("{} arn:aws:iam::111122223333:user/admin\n", region.variable("CLUSTER_ID"));

@@ -95,7 +95,7 @@ fn on_path(tool: &str) -> &str {
     let path = std::env::var_os("PATH").unwrap_or_default();
     assert!(
         std::env::split_paths(&path).any(|folder| folder.join(tool).is_file()),
-        "{tool} is not on PATH: install a JDK (Debian: openjdk-17-jdk-headless)"
+        "{tool} is not on PATH: install a JDK"
     );
     tool
 }

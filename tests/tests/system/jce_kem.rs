@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use strongroom_tests::{Program, Region, conda, program, release, skip};
+use strongroom_tests::{Program, Region, conda, release};
 
 const CHECK: &str = "clients/MlKemCheck.java";
 
@@ -15,21 +15,18 @@ fn run_source(region: &Region, java: &Path, source: &str) -> Program {
 }
 
 #[test]
-fn ml_kem_works_on_the_system_jdk() {
-    if !program("javap").arg("javax.crypto.KEM").output().status.success() {
-        return skip("this JDK has no javax.crypto.KEM");
-    }
+fn ml_kem_agrees_with_the_system_jdk() {
     let region = Region::up("jce-kem");
-    let output = run_source(&region, Path::new("java"), CHECK).arg("CloudHSM").text();
+    let output = run_source(&region, Path::new("java"), CHECK).arg("SunJCE").text();
     assert_eq!(output, "ML-KEM: done\n");
 }
 
 #[test]
 #[ignore = "a long form that needs micromamba: cargo xtask test --full"]
-fn ml_kem_agrees_with_jdk_25() {
-    let java = conda("openjdk-25", &["openjdk=25"]).join("bin/java");
-    let region = Region::up("jce-kem-25");
-    assert_eq!(run_source(&region, &java, CHECK).arg("SunJCE").text(), "ML-KEM: done\n");
+fn ml_kem_works_on_jdk_17() {
+    let java = conda("openjdk-17", &["openjdk=17"]).join("bin/java");
+    let region = Region::up("jce-kem-17");
+    assert_eq!(run_source(&region, &java, CHECK).arg("CloudHSM").text(), "ML-KEM: done\n");
 }
 
 #[test]

@@ -41,8 +41,8 @@ fn libraries_work_on_jdk_21() {
 
 #[test]
 #[ignore = "a long form that needs micromamba: cargo xtask test --full"]
-fn libraries_work_on_jdk_25() {
-    check_libraries(&jdk("25"));
+fn libraries_work_on_jdk_17() {
+    check_libraries(&jdk("17"));
 }
 
 #[test]

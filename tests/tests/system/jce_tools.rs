@@ -77,18 +77,19 @@ fn keytool_and_jarsigner_and_tls_servers_have_their_keys_in_the_hsm() {
 }
 
 #[test]
-#[ignore = "a long form: cargo xtask test --full"]
-fn keytool_gives_a_key_from_elsewhere_its_first_certificate() {
-    check_keys_from_elsewhere(Path::new("keytool"), &[("rsa", RSA_2048), ("ec", P256)]);
+#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
+fn keytool_of_jdk_17_gives_a_key_from_elsewhere_its_first_certificate() {
+    let keytool = conda("openjdk-17", &["openjdk=17"]).join("bin/keytool");
+    check_keys_from_elsewhere(&keytool, &[("rsa", RSA_2048), ("ec", P256)]);
 }
 
 #[test]
-#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
-fn keytool_of_jdk_25_takes_ml_dsa() {
-    let keytool = conda("openjdk-25", &["openjdk=25"]).join("bin/keytool");
+#[ignore = "a long form: cargo xtask test --full"]
+fn keytool_takes_ml_dsa() {
+    let keytool = Path::new("keytool");
     let kinds = [("pq", "ml-dsa --mldsa-algorithm ML-DSA-65"), ("ed", "ec --curve ed25519")];
-    let store = check_keys_from_elsewhere(&keytool, &kinds);
-    let keytool = |line: &str| store.keytool(&keytool, line).text();
+    let store = check_keys_from_elsewhere(keytool, &kinds);
+    let keytool = |line: &str| store.keytool(keytool, line).text();
     for (alias, kind) in [("a", "ML-DSA-44"), ("b", "ML-DSA -groupname ML-DSA-44")] {
         keytool(&format!(
             "-genkeypair -providerName CloudHSM -keypass {PASSWORD} -alias {alias} -dname CN=a -keyalg {kind}"

@@ -158,7 +158,7 @@ fn no_other_port_has_gained_tls_1_2() {
 #[ignore = "a long form that needs micromamba: cargo xtask test --full"]
 fn mongodb_encrypts_fields_in_both_modes() {
     let region = with_gateway(Region::up("kmip-mongodb"));
-    let python = python_with(&kept("kmip-mongodb"), &[PYKMIP, "pymongo[encryption]==4.20.0"]);
+    let python = python_with(&kept("kmip-mongodb"), &[PYKMIP, "pymongo[encryption]==4.21.0"]);
     let (mongod, port) =
         (conda("mongodb", &["mongodb"]).join("bin/mongod"), free_port().to_string());
     let data = region.scratch.file("mongodb");
@@ -194,7 +194,7 @@ fn barbicans_store_keeps_keys_pairs_and_passphrases() {
 #[test]
 #[ignore = "a long form that needs root to install Ceph: cargo xtask test --full --system"]
 fn cephs_gateway_encrypts_an_object() {
-    let python = python_with(&kept("kmip-ceph"), &[PYKMIP, "boto3==1.43.11"]);
+    let python = python_with(&kept("kmip-ceph"), &[PYKMIP, "boto3==1.45.14"]);
     script_with(&python, &with_gateway(Region::up("kmip-ceph")), "ceph")
         .arg(unused_address())
         .passes();

@@ -15,8 +15,9 @@ pub(crate) const PAGES: [&str; 6] =
     ["kms", "envelope", "xks", "kms-clients", "kms-kubernetes", "kms-emulator"];
 
 const ENCRYPTION_SDK: &str = "aws-encryption-sdk==4.0.7";
+/// AWS's material providers need a `cryptography` below 51.
 const PACKAGES: [&str; 5] =
-    ["boto3==1.45.8", "cryptography==50.0.2", ENCRYPTION_SDK, "six==1.17.0", "PyJWT==2.15.1"];
+    ["boto3==1.45.14", "cryptography==50.0.2", ENCRYPTION_SDK, "six==1.17.0", "PyJWT==2.16.0"];
 const NEED_LARGE_PACKAGES: [&str; 2] = ["kubernetes", "multi_region"];
 
 #[test]
@@ -155,14 +156,14 @@ fn script(python: Program) -> Program {
         .env("PATH", path_with(&programs))
 }
 
-/// Its botocore is newer than that of the other tests: older models of KMS lack ML-KEM.
+/// A Python with the clients of KMS.
 pub(crate) fn python() -> PathBuf {
-    python_with(&kept("kms-small-1.45.8"), &PACKAGES)
+    python_with(&kept("kms-small-1.45.14"), &PACKAGES)
 }
 
 /// The same with the large packages that only [`NEED_LARGE_PACKAGES`] import.
 fn python_with_large_packages() -> PathBuf {
     let large =
         ["aws-cryptographic-material-providers==1.11.3", "grpcio==1.86.1", "protobuf==7.37.1"];
-    python_with(&kept("kms-large-1.45.8"), &[PACKAGES.as_slice(), &large].concat())
+    python_with(&kept("kms-large-1.45.14"), &[PACKAGES.as_slice(), &large].concat())
 }

@@ -48,9 +48,9 @@ fn env_chart_and_pages_name_the_same_role_variables() {
 #[ignore = "a long form that needs root for a network namespace: cargo xtask test --full --system"]
 fn four_sdks_assume_a_role_with_the_printed_settings() {
     let sources = client("kms/sdks");
-    let modules = node_with(&kept("aws-sdk-js-kms-3.1178.0"), &["@aws-sdk/client-kms@3.1178.0"]);
+    let modules = node_with(&kept("aws-sdk-js-kms-3.1197.0"), &["@aws-sdk/client-kms@3.1197.0"]);
     servers_scenario("kms_role_sdks")
-        .env("GO_PROGRAM", go_program("aws-sdk-go-v2-kms-1.63.0", &sources))
+        .env("GO_PROGRAM", go_program("aws-sdk-go-v2-kms-1.66.3", &sources))
         .env("NODE_PATH", modules)
         .env("JARS", jars("aws-sdk-java-kms-2.59.7", &sources.join("pom.xml")))
         .passes();

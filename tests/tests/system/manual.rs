@@ -48,7 +48,7 @@ fn holders_and_operators_leave_while_a_program_signs() {
 #[test]
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn wallet_libraries_accept_the_addresses_and_transactions_of_the_page_on_wallets() {
-    let libraries = ["embit==0.8.0", "eth-account==0.14.0", "solders==0.29.0", "PyKCS11==1.5.20"];
+    let libraries = ["embit==0.8.0", "eth-account==0.14.0", "solders==0.29.0", "PyKCS11==1.6.2"];
     pages_with(&python_with(&kept("wallet-libraries"), &libraries)).arg("wallets").ok();
 }
 

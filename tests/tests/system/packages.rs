@@ -157,7 +157,7 @@ fn each_package_has_an_sbom_that_agrees_with_cargo_lock() {
         .ok();
     let python = python_with(
         &kept("cyclonedx-11.12.0"),
-        &["cyclonedx-python-lib==11.12.0", "jsonschema==4.26.0"],
+        &["cyclonedx-python-lib==11.14.0", "jsonschema==4.26.0"],
     );
     let check = |built: &str, sboms: &[&str]| {
         scenario(program_at(&python), "sbom")

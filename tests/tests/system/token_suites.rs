@@ -3,12 +3,11 @@
 //! `tests/suites` lists the tests that can't pass, with the reason; anything else that fails or is left out fails here.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use strongroom_tests::{
     GoSuite, LocalToken, PythonSuite, Region, SO_PIN, Token, USER_PIN, alone_in, client, kept,
-    newer_python_with, node_with, on_every_token, program, release, scenario, servers_python,
-    skipped,
+    node_with, on_every_token, program, python_with, release, scenario, servers_python, skipped,
 };
 
 fn module() -> PathBuf {
@@ -47,20 +46,19 @@ fn pykcs11_passes_its_tests() {
 }
 
 #[test]
-#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn pkcs11_check_finds_only_the_known_differences_on_a_token() {
     pkcs11_check(&LocalToken::initialised("pkcs11-check"), "pkcs11-check-token.skip", 3650);
 }
 
 #[test]
-#[ignore = "a long form that needs micromamba: cargo xtask test --full"]
+#[ignore = "a long form: cargo xtask test --full"]
 fn pkcs11_check_finds_only_the_known_differences_on_a_cluster() {
     pkcs11_check(&Region::cluster("pkcs11-check", 3), "pkcs11-check.skip", 3450);
 }
 
-/// Needs Python 3.12 or `micromamba`.
 fn pkcs11_check(token: &dyn Token, differences: &str, passed_min: usize) {
-    let python = newer_python_with(&kept("pkcs11-check-0.2.3"), &["pkcs11-check==0.2.3"]);
+    let python = python_with(&kept("pkcs11-check-0.2.3"), &["pkcs11-check==0.2.3"]);
     let output = token
         .program(python.to_str().expect("a path"))
         .args(["-m", "pkcs11_check", "test", "--skip-slow", "--isolation", "none", "--module"])
@@ -135,16 +133,14 @@ fn an_ordinary_program_on_graphene_and_pkcs11js_works() {
 /// graphene-pk11 over pkcs11js, from npm, whose native part is compiled here.
 fn node_modules() -> PathBuf {
     let folder = kept("graphene-pk11-2.3.6");
-    let packages = node_with(&folder, &["graphene-pk11@2.3.6", "pkcs11js@2.1.6"]);
+    let packages = node_with(&folder, &["graphene-pk11@2.3.6", "pkcs11js@2.1.7"]);
     let _alone = alone_in(&folder);
     let native = packages.join("pkcs11js");
     if !native.join("build/Release/pkcs11.node").exists() {
-        let mut build = program("npx").args(["--yes", "node-gyp@11.5.0", "rebuild"]).dir(&native);
-        // Use Debian's headers if they exist. Otherwise node-gyp fetches them.
-        if Path::new("/usr/include/node").exists() {
-            build = build.arg("--nodedir=/usr");
-        }
-        build.ok();
+        // Without its installation's headers, node-gyp would fetch them.
+        let prefix = program("node").args(["-p", "path.resolve(process.execPath, '../..')"]).text();
+        let arguments = ["--yes", "node-gyp@13.2.0", "rebuild", "--nodedir", prefix.trim_end()];
+        program("npx").args(arguments).dir(&native).ok();
     }
     packages
 }

@@ -10,21 +10,16 @@ use std::process::{Command, Stdio};
 
 pub(crate) use self::install::{is_root, require_root};
 pub(crate) use self::packages::{BENCHMARKS, FOR_ALL_PLATFORMS, FOR_WINDOWS, SHELLCHECK};
-use self::packages::{CLIENTS, INSTEAD, LONG_FORMS, Package, SYSTEM, TOOLCHAINS};
+use self::packages::{CLIENTS, LONG_FORMS, Package, SYSTEM};
 pub(crate) use self::unpack::{Environment, unpack};
 use crate::run::{Result, answers, is_verbose};
 
-/// Where Debian's own programs are. Go, micromamba and other Pythons are installed elsewhere.
+/// Where Debian's own programs are. The toolchains and micromamba are installed elsewhere.
 pub(crate) const DEBIAN_PATH: &str = "/usr/bin:/bin";
 
 /// Unpacks the client tools of the tests that need no root, and returns the variables that make them found.
 pub(crate) fn unpack_for_tests() -> Result<Environment> {
     unpack(CLIENTS)
-}
-
-/// Fails unless the machine has the toolchains that every test run needs.
-pub(crate) fn require_toolchains() -> Result {
-    require(TOOLCHAINS)
 }
 
 /// Installs all that the tests need; with `full`, the long forms too.
@@ -33,11 +28,7 @@ pub(crate) fn install_for_tests(full: bool) -> Result {
     if full {
         packages.extend([LONG_FORMS, FOR_ALL_PLATFORMS, FOR_WINDOWS].concat());
     }
-    // The ordinary user can't use a toolchain that only root's PATH has.
-    let mut wanted = TOOLCHAINS.to_vec();
-    wanted.retain(|(name, _)| !is_installed(name, Some(DEBIAN_PATH)));
-    wanted.extend(missing(&packages));
-    install::install(&wanted)
+    install::install(&missing(&packages))
 }
 
 /// Fails unless these packages are installed, and names the missing ones.
@@ -54,7 +45,7 @@ pub(crate) fn require(packages: &[Package]) -> Result {
 }
 
 fn missing(packages: &[Package]) -> Vec<Package> {
-    packages.iter().copied().filter(|(name, _)| !is_installed(name, None)).collect()
+    packages.iter().copied().filter(|(name, _)| !is_installed(name)).collect()
 }
 
 fn names(packages: &[Package]) -> Vec<&'static str> {
@@ -71,13 +62,9 @@ fn described(packages: &[Package]) -> String {
     lines.join("\n")
 }
 
-/// A program that replaces the package counts too. It is searched in `path`, or else in this process's PATH.
-fn is_installed(package: &str, path: Option<&str>) -> bool {
-    let instead = INSTEAD.iter().find(|(name, _)| *name == package);
-    let variable = path.map(|path| format!("PATH={path}"));
-    let works =
-        |command: &[&str]| answers("env", &[variable.as_deref().as_slice(), command].concat());
-    if instead.is_some_and(|(_, command)| works(command)) {
+fn is_installed(package: &str) -> bool {
+    // A linter from elsewhere serves as well.
+    if package == "shellcheck" && answers(package, &["--version"]) {
         return true;
     }
     Command::new("dpkg-query")

@@ -3,18 +3,6 @@
 /// A package's name, and what it is needed for.
 pub(crate) type Package = (&'static str, &'static str);
 
-/// Toolchains that every test run needs. They work only where they are installed.
-pub(super) const TOOLCHAINS: &[Package] = &[
-    (
-        "openjdk-17-jdk-headless",
-        "the JCE provider, and keytool and jarsigner with keys in the token",
-    ),
-    ("maven", "JUnit and Tomcat, from Maven Central"),
-    ("python3-venv", "suites that others wrote in Python"),
-    ("nodejs", "programs on AWS's SDKs and graphene-pk11"),
-    ("npm", "their packages"),
-];
-
 /// Client tools that work unpacked in any folder.
 pub(super) const CLIENTS: &[Package] = &[
     ("opensc", "pkcs11-tool"),
@@ -64,7 +52,6 @@ pub(super) const SYSTEM: &[Package] = &[
     ("swtpm", "a TPM for seals"),
     ("tpm2-tools", "opens those seals independently"),
     ("python3-cryptography", "an audit log verified apart from Strongroom"),
-    ("golang-go", "suites that others wrote in Go, or keep in a Go module"),
     ("chromium-headless-shell", "the console in a browser"),
     ("ovmf", "UEFI for a virtual machine"),
     ("qemu-system-x86", "Debian's kernels in a virtual machine"),
@@ -82,8 +69,6 @@ pub(super) const LONG_FORMS: &[Package] = &[
     ("aardvark-dns", "the names on it"),
     ("debootstrap", "a clean Debian to install the package in"),
     ("mmdebstrap", "one for a virtual machine"),
-    ("cmake", "the build of the FIPS module"),
-    ("g++", "the same"),
     ("php-cli", "a program on the API"),
     ("php-async-aws-core", "its SDK"),
     ("radosgw", "a KMIP client"),
@@ -101,8 +86,7 @@ pub(super) const LONG_FORMS: &[Package] = &[
 ];
 
 /// Packages for `cargo xtask dist --all`.
-pub(crate) const FOR_ALL_PLATFORMS: &[Package] =
-    &[("openjdk-17-jdk-headless", "the JCE provider"), ("rpm", "packages for RHEL")];
+pub(crate) const FOR_ALL_PLATFORMS: &[Package] = &[("rpm", "packages for RHEL")];
 
 /// Packages to build the key storage provider.
 pub(crate) const FOR_WINDOWS: &[Package] = &[
@@ -124,16 +108,4 @@ pub(crate) const BENCHMARKS: &[Package] = &[
     ("jq", "`bench lambda`"),
     ("libp11-kit-dev", "the same"),
     ("libssl-dev", "the same"),
-];
-
-/// Working programs that replace a package: a toolchain from elsewhere.
-pub(super) const INSTEAD: &[(&str, &[&str])] = &[
-    ("openjdk-17-jdk-headless", &["javac", "--release", "17", "-version"]),
-    ("golang-go", &["go", "version"]),
-    ("nodejs", &["node", "--version"]),
-    ("npm", &["npm", "--version"]),
-    ("maven", &["mvn", "--version"]),
-    ("shellcheck", &["shellcheck", "--version"]),
-    ("python3-venv", &["python3", "-c", "import ensurepip, venv"]),
-    ("python3-cryptography", &["python3", "-c", "import cryptography"]),
 ];

@@ -12,7 +12,7 @@ mod platform;
 pub(crate) mod reproduce;
 mod rpm;
 mod sbom;
-mod toolchain;
+pub(crate) mod toolchain;
 
 use std::fs;
 use std::path::{Path, PathBuf};

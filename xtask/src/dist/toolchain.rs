@@ -33,6 +33,12 @@ const GLIBC_FILES: [&str; 9] = [
     "libresolv.so.2",
 ];
 
+/// The version of its Rust. It is older than `rust-version`, and the product must compile with it.
+pub(crate) fn rust_version() -> Result<&'static str> {
+    let pinned = PACKAGES.lines().find_map(|line| line.strip_prefix("rust=")?.split('=').next());
+    pinned.ok_or_else(|| "toolchain.txt names no Rust".into())
+}
+
 /// Rust, GCC and the C library, installed in `target/cross`.
 #[derive(Clone)]
 pub(super) struct Toolchain {
@@ -80,6 +86,7 @@ impl Toolchain {
     pub(super) fn build(&self, architecture: &str) -> Result<PathBuf> {
         let mut cargo = Command::new(self.prefix.join("bin/cargo"));
         cargo.args(["build", "--release", "--locked", "--target", &triple(architecture)]);
+        cargo.arg("--ignore-rust-version");
         cargo.args(build::CRATES.iter().chain(&[CLIENT_TOOLS]).flat_map(|name| ["-p", name]));
         cargo.arg("--target-dir").arg(folder()).current_dir(root());
         cargo.env("RUSTC", self.prefix.join("bin/rustc"));

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::process::Command;
 
-use super::{LibFuzzer, rustc_property};
+use super::LibFuzzer;
 use crate::dependencies::from_conda;
 use crate::run::{Result, at, clear, entries, make, root, run, stdout_of};
 
@@ -78,7 +78,7 @@ pub(super) struct CoverageReplay<'a> {
 
 impl<'a> CoverageReplay<'a> {
     pub(super) fn new(fuzzer: &'a LibFuzzer) -> Result<Self> {
-        let version = rustc_property("LLVM version")?;
+        let version = fuzzer.rust.property("LLVM version")?;
         // The format of the counters changes with LLVM's major version.
         let major = version.split('.').next().unwrap_or(&version);
         Ok(Self { fuzzer, tools: from_conda("llvm-tools", major)?.join("bin") })

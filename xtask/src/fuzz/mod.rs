@@ -9,9 +9,8 @@ use std::sync::Mutex;
 use std::{fs, thread};
 
 use crate::build;
-use crate::run::{
-    Result, answers, at, cargo, clear, cores, entries, make, release, root, run, stdout_of,
-};
+use crate::run::{Result, answers, at, cargo, clear, cores, entries, make, release, root, run};
+use crate::rust::Rust;
 
 /// The counters that guide libFuzzer on the stable toolchain, and those for the lines' coverage.
 const INSTRUMENTATION: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
@@ -29,10 +28,12 @@ const CASE_TIMEOUT: &str = "-timeout=60";
 /// Guided by coverage if a C++ compiler is there to build libFuzzer, else (or with `--blind`) by the same seeded
 /// mutations as in the tests.
 pub(crate) fn fuzz(arguments: &[String]) -> Result {
+    // Coverage needs LLVM's tools of the compiler's own version, and conda-forge lags behind the newest Rust.
+    let with_coverage = || LibFuzzer::build(Rust::oldest()?);
     match arguments {
         [word] if word == "model" => return model(),
-        [word] if word == "coverage" => return coverage::check(&LibFuzzer::build()?),
-        [word] if word == "release" => return release::run(&LibFuzzer::build()?),
+        [word] if word == "coverage" => return coverage::check(&with_coverage()?),
+        [word] if word == "release" => return release::run(&with_coverage()?),
         _ => {}
     }
     let (mut seconds, mut is_blind, mut keeps, mut names) = (60u32, false, false, Vec::new());
@@ -57,7 +58,7 @@ pub(crate) fn fuzz(arguments: &[String]) -> Result {
         run(build_driver().arg(OPTIMISED))?;
         return run(driver().args(["--seconds", &seconds.to_string()]).args(names));
     }
-    let fuzzer = LibFuzzer::build()?;
+    let fuzzer = LibFuzzer::build(Rust::Installed)?;
     fuzzer.for_each_target(&names, |name| {
         fuzzer.search(name, seconds)?;
         if keeps { fuzzer.keep_minimised(name) } else { Ok(()) }
@@ -77,22 +78,25 @@ fn driver() -> Command {
 
 /// The instrumented program, with each target's cases as files.
 struct LibFuzzer {
+    rust: Rust,
     program: PathBuf,
     /// Has `seeds/TARGET` and `minimised/TARGET`. Each run has its own, since the release check starts several at once.
     cases: PathBuf,
 }
 
 impl LibFuzzer {
-    fn build() -> Result<Self> {
-        let (target_dir, triple) = (root().join("target/fuzz"), rustc_property("host")?);
+    fn build(rust: Rust) -> Result<Self> {
+        let (target_dir, triple) = (root().join("target/fuzz"), rust.property("host")?);
         run(&mut build_driver())?;
         // With --target the flags hold for the fuzz program alone, not for build scripts.
-        run(cargo(&["build", "--release", "-p", "strongroom-fuzz", "--features", "libfuzzer"])
+        run(rust
+            .cargo(&["build", "--release", "-p", "strongroom-fuzz", "--features", "libfuzzer"])
             .args([OPTIMISED, FATFS_AS_SHIPPED])
             .args(["--bin", "strongroom-libfuzzer", "--target", &triple, "--target-dir"])
             .arg(&target_dir)
             .env("RUSTFLAGS", INSTRUMENTATION))?;
         let fuzzer = Self {
+            rust,
             program: target_dir.join(triple).join("release/strongroom-libfuzzer"),
             cases: target_dir.join(format!("cases-{}", std::process::id())),
         };
@@ -196,13 +200,6 @@ fn model() -> Result {
     ])
     .args(["--", "--nocapture", "model::"])
     .env("STRONGROOM_MODEL_STEPS", steps))
-}
-
-/// One value of `rustc -vV`, such as its default target, `host`.
-fn rustc_property(name: &str) -> Result<String> {
-    let output = stdout_of(Command::new("rustc").arg("-vV"))?;
-    let value = output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
-    value.map(str::to_owned).ok_or_else(|| format!("rustc -vV names no {name}"))
 }
 
 fn file_names(path: &Path) -> Result<Vec<String>> {

@@ -23,7 +23,7 @@ pub(crate) use self::times::Times;
 pub(crate) use self::wanted::Wanted;
 use crate::debian::Environment;
 use crate::run::{Result, background_cargo, root, set_verbose};
-use crate::{build, debian, dependencies, dist, released, tidy, verify};
+use crate::{build, debian, dependencies, dist, released, tidy, toolchains, verify};
 
 /// The options that add tests. A test that needs some has them in its `#[ignore]` reason.
 #[derive(Clone, Copy, Default)]
@@ -126,6 +126,9 @@ pub(crate) fn prepare(
     wanted: &Wanted,
     times: &mut Times,
 ) -> Result<(Environment, Vec<Program>)> {
+    if wanted.product {
+        toolchains::require()?;
+    }
     let build_product = || if wanted.product { build::programs() } else { Ok(()) };
     // Installing and unpacking leave the cores idle, so they run beside a build. Only installed tools take part in one.
     if scope.system {
@@ -139,9 +142,6 @@ pub(crate) fn prepare(
             times.end_of("building for Windows");
         }
         return Ok((Vec::new(), programs));
-    }
-    if wanted.product {
-        debian::require_toolchains()?;
     }
     let (environment, programs) = in_parallel(
         || if wanted.product { debian::unpack_for_tests() } else { Ok(Vec::new()) },

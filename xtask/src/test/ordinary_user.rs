@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::debian::DEBIAN_PATH;
-use crate::released;
 use crate::run::{Result, answers, at, entries, run, stdout_of};
+use crate::{released, toolchains};
 
 const USER: &str = "strongroom-test";
 
@@ -46,13 +46,13 @@ impl OrdinaryUser {
     /// Adds the user to the machine if they are missing, and copies the repository's `files` for them.
     pub(super) fn prepare(repository: &Path, files: &[PathBuf]) -> Result<Self> {
         let target = repository.join("target");
-        let mut path = target.join("rust/bin").into_os_string();
+        let mut path = target.join("toolchains/bin").into_os_string();
         path.push(format!(":{DEBIAN_PATH}"));
         let staging = target.join(format!("ordinary-user-{}", std::process::id()));
         let mut user = Self { staging, mounts: Vec::new(), home: home_of_user()?, path };
 
         // The staging directory replaces the outermost directory that the user can't enter.
-        let closed = repository.ancestors().filter(|dir| !can_enter(dir)).last();
+        let closed = repository.ancestors().filter(|dir| !can_execute(dir)).last();
         let replaced = closed.unwrap_or(repository);
         let staged = |path: &Path| Some(user.staging.join(path.strip_prefix(replaced).ok()?));
         let copy = staged(repository).ok_or("the repository is outside its parent directory")?;
@@ -66,7 +66,7 @@ impl OrdinaryUser {
         fs::create_dir_all(&downloads).map_err(at(&downloads))?;
         give_to_user(&downloads)?;
         user.add_mount(downloads, copy.join("target").join(DOWNLOADS))?;
-        user.add_rust(&copy.join("target/rust"))?;
+        user.add_toolchains(&copy.join("target/toolchains"))?;
         give_to_user(&user.staging)?;
         user.mounts.push([user.staging.clone(), replaced.to_owned()]);
         Ok(user)
@@ -94,13 +94,22 @@ impl OrdinaryUser {
         Ok(())
     }
 
-    /// Rust is one of the README's tools, and rustup keeps it in root's home.
-    fn add_rust(&mut self, directory: &Path) -> Result {
+    /// Links the README's tools into `bin`. Rust is mounted too, because rustup keeps it in root's home.
+    fn add_toolchains(&mut self, directory: &Path) -> Result {
         let sysroot = stdout_of(Command::new("rustc").args(["--print", "sysroot"]))?;
         let bin = directory.join("bin");
         fs::create_dir_all(&bin).map_err(at(&bin))?;
         for program in ["cargo", "rustc"] {
             symlink(format!("../sysroot/bin/{program}"), bin.join(program)).map_err(at(&bin))?;
+        }
+        for (name, file) in toolchains::programs()? {
+            if !can_execute(&file) {
+                return Err(format!(
+                    "the user {USER} can't run {}: install it outside root's home",
+                    file.display()
+                ));
+            }
+            symlink(file, bin.join(name)).map_err(at(&bin))?;
         }
         self.add_mount(sysroot.into(), directory.join("sysroot"))
     }
@@ -118,10 +127,11 @@ fn setpriv() -> [&'static str; 7] {
     ["setpriv", "--reuid", USER, "--regid", USER, "--init-groups", "--inh-caps=-all"]
 }
 
-fn can_enter(directory: &Path) -> bool {
+/// Whether the user may run a file or enter a directory.
+fn can_execute(path: &Path) -> bool {
     let [program, arguments @ ..] = setpriv();
     let mut command = Command::new(program);
-    command.args(arguments).args(["test", "-x"]).arg(directory);
+    command.args(arguments).args(["test", "-x"]).arg(path);
     command.status().is_ok_and(|status| status.success())
 }
 
@@ -149,10 +159,14 @@ fn copy_files(repository: &Path, files: &[PathBuf], copy: &Path) -> Result {
 /// Root's umask may have closed the built files. The trees further down, which packages are made from, keep their modes.
 fn make_readable(output: &Path) -> Result {
     let mut paths = entries(output)?;
-    paths.extend(entries(&output.join("deps")).unwrap_or_default());
     paths.retain(|path| !path.is_symlink());
     for paths in paths.chunks(1000) {
         stdout_of(Command::new("chmod").arg("go+rX").arg(output).args(paths))?;
+    }
+    // Cargo keeps the test programs there.
+    let build = output.join("build");
+    if build.exists() {
+        stdout_of(Command::new("chmod").args(["-R", "go+rX"]).arg(build))?;
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ run
 run
 parts=(archive/*/$(hsm 0)_*)
 test ${#parts[@]} = 3
-independent() { PATH=${PATH#*/venv/bin:} python3 $ROOT/docs/spec/audit-verify.py customerCA.crt archive/*/*.audit; }
+independent() { /usr/bin/python3 $ROOT/docs/spec/audit-verify.py customerCA.crt archive/*/*.audit; }
 independent
 fails 'record 1 is missing' strongroom audit verify ${parts[2]}
 sed '3s/^\([0-9]*\) [0-9]/\1 4/' ${parts[1]} > changed.audit

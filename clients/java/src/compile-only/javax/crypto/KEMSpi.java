@@ -8,7 +8,7 @@ import java.security.SecureRandom;
 import java.security.spec.AlgorithmParameterSpec;
 
 /**
- * Declares the part of Java 21's KEM API that the provider uses, so that every JDK from 17 on can build the whole jar.
+ * Declares the part of Java 21's KEM API that the provider uses, so that the whole jar compiles for Java 17.
  * The compiler reads this directory through {@code --patch-module}, and {@code -implicit:none} keeps it out of the jar.
  */
 public interface KEMSpi {
