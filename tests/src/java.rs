@@ -80,6 +80,8 @@ impl Java {
         walk(folder, &mut files);
         program("javac")
             .args(["-J-XX:TieredStopAtLevel=1", "-Xlint:all,-classfile,-path,-processing,-try"])
+            // JMH generates its benchmarks in an annotation processor.
+            .arg("-proc:full")
             .args(["-Werror", "--release", "17", "-encoding", "UTF-8", "-cp", &class_path, "-d"])
             .arg(classes)
             .args(files)

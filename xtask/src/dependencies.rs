@@ -38,6 +38,11 @@ pub(crate) fn from_conda(package: &str, version: &str) -> Result<PathBuf> {
     let prefix = tools().join(format!("{package}-{version}"));
     let marker = prefix.join("installed");
     if !marker.exists() {
+        if !answers("micromamba", &["--version"]) {
+            return Err(format!(
+                "install micromamba: this needs {package} {version} from conda-forge"
+            ));
+        }
         run(Command::new("micromamba")
             .args(["create", "-qy", "-c", "conda-forge", &format!("{package}={version}"), "-p"])
             .arg(&prefix)

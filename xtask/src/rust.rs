@@ -1,4 +1,4 @@
-//! The two Rust compilers: the developer's, and the older one that builds the packages.
+//! The two Rust compilers: the developer's, and the older one of `dist --all`.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -54,6 +54,10 @@ const TOOLCHAINS: [Toolchain; 5] = [
     },
 ];
 
+/// Only `--system` and `--full` use it.
+const GO: Toolchain =
+    Toolchain { name: "Go", minimum: (1, 27), version_command: ["go", "version"], tools: &[] };
+
 impl Toolchain {
     /// What is wrong with the one on the `PATH`, if anything.
     fn problem(&self) -> Option<String> {
@@ -70,8 +74,9 @@ impl Toolchain {
 }
 
 /// Fails unless all are on the `PATH` and new enough.
-pub(crate) fn require() -> Result {
-    let problems: Vec<_> = TOOLCHAINS.iter().filter_map(Toolchain::problem).collect();
+pub(crate) fn require(with_go: bool) -> Result {
+    let wanted = TOOLCHAINS.iter().chain(with_go.then_some(&GO));
+    let problems: Vec<_> = wanted.filter_map(Toolchain::problem).collect();
     if problems.is_empty() {
         return Ok(());
     }
@@ -112,6 +117,7 @@ mod tests {
             ("16.2.0", Some((16, 2))),
             ("javac 25", Some((25, 0))),
             ("Apache Maven 3.10.3 (4234abdc)\nJava version: 25.0.3", Some((3, 10))),
+            ("go version go1.27.5 linux/amd64", Some((1, 27))),
             ("v26.15.1", Some((26, 15))),
             ("Python 3.15.0rc1", Some((3, 15))),
             ("not found", None),

@@ -8,6 +8,7 @@ import json
 import os
 import re
 import socket
+import sys
 import sysconfig
 import time
 from pathlib import Path
@@ -333,11 +334,12 @@ laptop.start()
 Path("deploy").symlink_to(REPOSITORY / "deploy")
 for file in ["passphrase", "admin-password", "user-password"]:
     Path(file).write_text(f"the-test's-{file}\n")
-# The application's image is this machine's system, with this script's Python packages.
+# The application's image is this machine's system, with this script's Python and its packages.
 application = Image("application", program="/bin/true")
-application.config["Env"] = ["PATH=/usr/bin", "PYTHONPATH=/opt/python"]
+application.config["Env"] = [f"PATH={sys.base_prefix}/bin:/usr/bin", "PYTHONPATH=/opt/packages"]
+system = {"/usr": "/usr", "/lib": "/lib", sys.base_prefix: sys.base_prefix, "/opt/packages": sysconfig.get_path("platlib")}
 kubelet = Kubelet({"strongroom": (Image("image", program=os.environ["STRONGROOM"]), {}),
-                   "application": (application, {"/usr": "/usr", "/lib": "/lib", "/opt/python": sysconfig.get_path("platlib")})})
+                   "application": (application, system)})
 install()
 initialise()
 application_signs()

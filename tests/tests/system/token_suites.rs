@@ -42,7 +42,7 @@ fn pykcs11_passes_its_tests() {
     let token = LocalToken::with_pins("pykcs11", "123456", "1234");
     let start = |name: &str| token.program(name).env("PYKCS11LIB", module());
     let passed = PythonSuite::pykcs11().run(start, "pykcs11-token.skip");
-    assert!(passed >= 70, "{passed}");
+    assert!(passed >= 140, "{passed}");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn crypto11_passes_its_tests() {
 #[ignore = "a long form: cargo xtask test --full"]
 fn miekgs_pkcs11_passes_its_tests() {
     let token = LocalToken::with_pins("miekg", "1234", "1234");
-    let suite = GoSuite::built("pkcs11", "github.com/miekg/pkcs11", "1.1.1");
+    let suite = GoSuite::built("pkcs11", "github.com/miekg/pkcs11", "1.1.2");
     let start = |name: &str| token.program(name).env("SOFTHSM_LIB", module());
     let passed = suite.run(start, "miekg-pkcs11.skip");
     assert!(passed >= 15, "{passed}");

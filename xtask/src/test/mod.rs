@@ -127,12 +127,15 @@ pub(crate) fn prepare(
     times: &mut Times,
 ) -> Result<(Environment, Vec<Program>)> {
     if wanted.product {
-        toolchains::require()?;
+        toolchains::require(scope.system || scope.full)?;
     }
     let build_product = || if wanted.product { build::programs() } else { Ok(()) };
     // Installing and unpacking leave the cores idle, so they run beside a build. Only installed tools take part in one.
     if scope.system {
         debian::require_root()?;
+        if !scope.full {
+            ordinary_user::require_toolchains()?;
+        }
         let (installed, built) =
             in_parallel(|| debian::install_for_tests(scope.full), build_product);
         built.and(installed)?;

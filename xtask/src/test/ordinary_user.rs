@@ -103,12 +103,6 @@ impl OrdinaryUser {
             symlink(format!("../sysroot/bin/{program}"), bin.join(program)).map_err(at(&bin))?;
         }
         for (name, file) in toolchains::programs()? {
-            if !can_execute(&file) {
-                return Err(format!(
-                    "the user {USER} can't run {}: install it outside root's home",
-                    file.display()
-                ));
-            }
             symlink(file, bin.join(name)).map_err(at(&bin))?;
         }
         self.add_mount(sysroot.into(), directory.join("sysroot"))
@@ -119,6 +113,18 @@ impl Drop for OrdinaryUser {
     fn drop(&mut self) {
         // Nothing is mounted in it in this process's namespace.
         let _ = fs::remove_dir_all(&self.staging);
+    }
+}
+
+/// Fails unless the user can run the toolchains. Adds the user to the machine if they are missing.
+pub(super) fn require_toolchains() -> Result {
+    home_of_user()?;
+    match toolchains::programs()?.into_iter().find(|(_, file)| !can_execute(file)) {
+        Some((_, file)) => Err(format!(
+            "the user {USER} can't run {}: install it outside root's home",
+            file.display()
+        )),
+        None => Ok(()),
     }
 }
 

@@ -38,6 +38,10 @@ pub fn library_path(input: TokenStream) -> TokenStream {
 /// The file lies beside the `.rlib` that cargo names to the compiler, whatever the layout of cargo's directory.
 /// `cargo check`, clippy and rustdoc build no library, and name only its metadata.
 fn shared_library(name: &TokenStream) -> Option<PathBuf> {
+    // rust-analyzer runs macros outside the compiler.
+    if std::env::current_exe().is_ok_and(|it| it.ends_with("rust-analyzer-proc-macro-srv")) {
+        return None;
+    }
     let prefix = format!("{name}=");
     let files: Vec<_> = std::env::args_os()
         .filter_map(|argument| argument.to_str()?.strip_prefix(&prefix).map(PathBuf::from))

@@ -281,6 +281,15 @@ mod tests {
         }
     }
 
+    /// YAML forbids it, but 0.5.0 read it.
+    #[test]
+    fn quoted_item_may_continue_at_the_column_of_its_dash() {
+        let half = "01".repeat(16);
+        let text = format!("Keys:\n- {ID}\n  BackingKeys:\n    - \"{half}\\\n    {half}\"\n");
+        let seed = Seed::parse(&text).unwrap();
+        assert_eq!(seed.keys[0].fixture.materials[0].as_bytes(), [1; 32]);
+    }
+
     #[test]
     fn a_faulty_seed_is_refused_with_its_place_and_without_its_material() {
         for (text, expected) in [
