@@ -11,7 +11,7 @@ use crate::progress::Progress;
 use crate::run::{
     Result, answers, cargo, is_verbose, member, messages, release, root, run, stdout_of,
 };
-use crate::{debian, java};
+use crate::{debian, java, toolchains};
 
 /// The binary's other names.
 pub(crate) const LINKS: [&str; 9] = [
@@ -70,7 +70,7 @@ fn fips() -> Result {
     if let Some((tool, _)) = tools.iter().find(|(tool, question)| !answers(tool, &[question])) {
         return Err(format!("the FIPS module's build needs {tool} on the PATH"));
     }
-    run(with_java().args([
+    run(with_java().env(toolchains::FIPS_COMPILER, toolchains::fips_compiler()?).args([
         "--locked",
         "--features",
         "strongroom/fips",

@@ -1,5 +1,6 @@
-//! The compilers and interpreters that the tests need besides Rust. Debian 12's are too old, so none is installed here.
+//! The compilers and interpreters that builds and tests need besides Rust. Debian 12's are too old, so none is installed here.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -19,6 +20,9 @@ struct Toolchain {
 
 /// The JDK that builds the provider.
 pub(crate) const JDK_VERSION: u32 = 25;
+
+/// The variable that gives aws-lc-fips-sys its C compiler.
+pub(crate) const FIPS_COMPILER: &str = "AWS_LC_FIPS_SYS_CC";
 
 const TOOLCHAINS: [Toolchain; 5] = [
     Toolchain {
@@ -62,8 +66,7 @@ impl Toolchain {
     /// What is wrong with the one on the `PATH`, if anything.
     fn problem(&self) -> Option<String> {
         let [program, option] = self.version_command;
-        let output = stdout_of(Command::new(program).arg(option).current_dir(root()));
-        let found = match output.ok().as_deref().and_then(first_version) {
+        let found = match version_of(program, option) {
             Some(version) if version >= self.minimum => return None,
             Some((major, minor)) => format!("{program} is {major}.{minor}"),
             None => format!("`{program} {option}` gives no version"),
@@ -98,6 +101,22 @@ fn locate(name: &str) -> Result<PathBuf> {
     };
     let path = stdout_of(command.args(["-c", &script]).current_dir(root()))?;
     Path::new(&path).canonicalize().map_err(at(Path::new(&path)))
+}
+
+/// The C compiler for the FIPS module. Its validated source can't be changed, and does not build with GCC 14 or later.
+pub(crate) fn fips_compiler() -> Result<OsString> {
+    let is_old = |name: &&str| version_of(name, "-dumpfullversion").is_some_and(|it| it < (14, 0));
+    let found =
+        || ["cc", "gcc-13", "gcc-12", "gcc-11"].into_iter().find(is_old).map(OsString::from);
+    std::env::var_os(FIPS_COMPILER).or_else(found).ok_or_else(|| {
+        format!(
+            "the FIPS module needs a GCC below 14: install gcc-12, or name one in {FIPS_COMPILER}"
+        )
+    })
+}
+
+fn version_of(program: &str, option: &str) -> Option<Version> {
+    first_version(&stdout_of(Command::new(program).arg(option).current_dir(root())).ok()?)
 }
 
 /// The first number in a program's answer, with the one after its dot.

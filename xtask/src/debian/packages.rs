@@ -69,6 +69,7 @@ pub(super) const LONG_FORMS: &[Package] = &[
     ("aardvark-dns", "the names on it"),
     ("debootstrap", "a clean Debian to install the package in"),
     ("mmdebstrap", "one for a virtual machine"),
+    ("gcc-12", "the build of the FIPS module"),
     ("php-cli", "a program on the API"),
     ("php-async-aws-core", "its SDK"),
     ("radosgw", "a KMIP client"),
