@@ -9,7 +9,8 @@ use std::process::Command;
 
 use crate::progress::Progress;
 use crate::run::{
-    Result, answers, cargo, is_verbose, member, messages, release, root, run, stdout_of,
+    Result, answers, at, cargo, clear, is_verbose, make, member, messages, release, root, run,
+    stdout_of,
 };
 use crate::{debian, java, toolchains};
 
@@ -70,14 +71,22 @@ fn fips() -> Result {
     if let Some((tool, _)) = tools.iter().find(|(tool, question)| !answers(tool, &[question])) {
         return Err(format!("the FIPS module's build needs {tool} on the PATH"));
     }
-    run(with_java().env(toolchains::FIPS_COMPILER, toolchains::fips_compiler()?).args([
+    let (compiler, target) = (toolchains::fips_compiler()?, root().join("target/fips"));
+    // With another compiler, CMake drops its cache and the module's options with it, and then fails.
+    let record = target.join("compiler");
+    if !fs::read(&record).is_ok_and(|last| last == compiler.as_encoded_bytes()) {
+        clear(&target)?;
+        make(&target)?;
+        fs::write(&record, compiler.as_encoded_bytes()).map_err(at(&record))?;
+    }
+    run(with_java().env(toolchains::FIPS_COMPILER, compiler).args([
         "--locked",
         "--features",
         "strongroom/fips",
         "--target-dir",
         "target/fips",
     ]))?;
-    let folder = root().join("target/fips/release");
+    let folder = target.join("release");
     add_names(&folder)?;
     java::jar(&folder)?;
     eprintln!("The FIPS build is in {}. SECURITY.md says what is validated.", folder.display());
