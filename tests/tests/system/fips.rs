@@ -27,10 +27,12 @@ fn only_the_fips_build_compiles_the_fips_module() {
 fn the_fips_build_gives_the_known_answers_and_serves_as_its_page_says() {
     cargo("xtask build --fips").ok();
     crate::manual::pages().arg("fips").ok();
+    let compiler = std::fs::read_to_string(strongroom_tests::release().join("../fips/compiler"));
     cargo("test --release --target-dir target/fips -p strongroom -p strongroom-crypto")
         .args(["--features", "strongroom/fips", "--lib", "--test", "crypto", "--"])
         .arg("--include-ignored")
         .args(LEFT_OUT.into_iter().flat_map(|name| ["--skip", name]))
         .env("STRONGROOM_FULL", "1")
+        .env("AWS_LC_FIPS_SYS_CC", compiler.expect("the build's record of its C compiler"))
         .ok();
 }
