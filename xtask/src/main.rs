@@ -37,7 +37,8 @@ cargo xtask COMMAND
   up [FLAGS]         build, then set up and run a region; the flags of `strongroom up`
   build              build all that users take: the binary, the client libraries, the links beside them, and
                      with a JDK the Java provider
-  build --fips       the same on the validated module of AWS-LC, in target/fips/release; needs Go and CMake
+  build --fips       the same on the validated module of AWS-LC, in target/fips/release; needs Go, CMake
+                     and a GCC below 14
   build --windows    the key storage provider for Windows, in target/windows
   test [--extended] [--system] [--full] [--verify] [--verbose] [F]
                      the gate: build and run the tests of every promise and every front, without root; fetches
