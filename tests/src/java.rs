@@ -21,6 +21,12 @@ pub fn jars(name: &str, pom: &Path) -> PathBuf {
     let wanted = std::fs::read(pom).expect("a pom.xml");
     let ready = folder.join("pom.xml");
     if std::fs::read(&ready).ok().as_ref() != Some(&wanted) {
+        // Maven only adds, and two versions of a library on the class path would hide one.
+        for file in std::fs::read_dir(&folder).expect("the folder").flatten() {
+            if file.path().extension().is_some_and(|extension| extension == "jar") {
+                std::fs::remove_file(file.path()).expect("an old jar");
+            }
+        }
         program("mvn")
             .args(["-B", "-q", "dependency:copy-dependencies", "-DincludeScope=test", "-f"])
             .arg(pom)

@@ -45,7 +45,7 @@ public final class TomcatServer {
                 response.getWriter().println("hello over " + request.getAttribute("org.apache.tomcat.util.net.secure_protocol_version"));
             }
         });
-        context.addServletMappingDecoded("/", "hello");
+        context.addServletMapping("/", "hello");
         tomcat.start();
         System.out.println("port " + connector.getLocalPort());
         while (System.in.read() >= 0) {

@@ -86,7 +86,7 @@
     <dependency>
       <groupId>org.eclipse.jetty</groupId>
       <artifactId>jetty-server</artifactId>
-      <version>12.1.17</version>
+      <version>12.1.16</version>
     </dependency>
   </dependencies>
 </project>
