@@ -61,7 +61,8 @@ def read_audit(page):
     logs = sorted(REGION_FOLDER.glob("shared-audit/*"))
     for name in ["audit-verify.py", "customerCA.crt", *(log.name for log in logs)]:
         download(page, name)
-    run_printed(page, "audit-verify.py")
+    # Debian's Python has the library `cryptography`.
+    run_printed(page, "audit-verify.py", PATH="/usr/bin")
     lines = logs[0].read_text().splitlines(keepends=True)
     logs[0].write_text("".join(lines[:2] + lines[3:]))
     page.reload()
