@@ -31,16 +31,10 @@ impl SignalListener {
     /// From now on no signal ends this process by itself.
     pub(crate) fn listen() -> Result<Self> {
         let stop_requested = Arc::new(AtomicBool::new(false));
-        // Before the wake-up, because the woken thread reads this.
-        for signal in [SIGTERM, SIGINT] {
-            signal_hook::flag::register(signal, Arc::clone(&stop_requested))
-                .map_err(Error::io(FAILED))?;
-        }
         let (wake_ups, waker) = UnixStream::pair().map_err(Error::io(FAILED))?;
-        for signal in [SIGTERM, SIGINT, SIGCHLD] {
-            let waker = waker.try_clone().map_err(Error::io(FAILED))?;
-            signal_hook::low_level::pipe::register(signal, waker).map_err(Error::io(FAILED))?;
-        }
+        let flag = Some(&stop_requested);
+        strongroom_hsm::catch_signals(&[(SIGTERM, flag), (SIGINT, flag), (SIGCHLD, None)], &waker)
+            .map_err(Error::io(FAILED))?;
         Ok(Self { wake_ups, stop_requested })
     }
 }

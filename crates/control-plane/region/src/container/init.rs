@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
-use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
+use signal_hook::consts::SIGCHLD;
 use strongroom_provisioner::{Error, Result};
 
 const FAILED: &str = "cannot supervise the container's command";
@@ -28,15 +28,9 @@ pub fn is_first_process() -> bool {
 pub fn run(argv: &[OsString], is_service: bool) -> Result<u8> {
     let (mut wake_ups, waker) = UnixStream::pair().map_err(Error::io(FAILED))?;
     let requests = [Signal::TERM, Signal::INT].map(|it| (it, Arc::new(AtomicBool::new(false))));
-    // Before the wake-up, because the woken thread reads this.
-    for (signal, is_pending) in &requests {
-        signal_hook::flag::register(signal.as_raw(), Arc::clone(is_pending))
-            .map_err(Error::io(FAILED))?;
-    }
-    for signal in [SIGTERM, SIGINT, SIGCHLD] {
-        let waker = waker.try_clone().map_err(Error::io(FAILED))?;
-        signal_hook::low_level::pipe::register(signal, waker).map_err(Error::io(FAILED))?;
-    }
+    let [term, int] = requests.each_ref().map(|(signal, flag)| (signal.as_raw(), Some(flag)));
+    strongroom_hsm::catch_signals(&[term, int, (SIGCHLD, None)], &waker)
+        .map_err(Error::io(FAILED))?;
     let mut command = Command::new(strongroom_hsm::installed_program()?);
     if let Some((name, arguments)) = argv.split_first() {
         command.arg0(name).args(arguments);

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use signal_hook::consts::{SIGINT, SIGTERM};
 
+use super::signals::catch_signals;
 use crate::Error;
 
 /// Asks the process to stop.
@@ -47,10 +48,7 @@ pub(crate) fn install() -> Result<(StopHandle, StopRequest), Error> {
     let failed = "cannot install signal handlers";
     let (receiver, sender) = UnixStream::pair().map_err(Error::io(failed))?;
     sender.set_nonblocking(true).map_err(Error::io(failed))?;
-    for signal in [SIGTERM, SIGINT] {
-        let sender = sender.try_clone().map_err(Error::io(failed))?;
-        signal_hook::low_level::pipe::register(signal, sender).map_err(Error::io(failed))?;
-    }
+    catch_signals(&[(SIGTERM, None), (SIGINT, None)], &sender).map_err(Error::io(failed))?;
     Ok((StopHandle(Arc::new(sender)), StopRequest(receiver)))
 }
 
