@@ -76,7 +76,7 @@ pub use os::environment::{ChildEnvironment, child_environment, is_in_container};
 pub use os::log_tail::{LogBuffer, final_errors, log_tail};
 pub use os::panics::{PANIC_PREFIX, catch_panic, log_location, record_panics};
 pub use os::sandbox::raise_descriptor_limit;
-pub use os::signals::catch_signals;
+pub use os::signals::{catch_signals, with_signals_blocked};
 pub use process::local::start_local;
 pub use process::run;
 pub use process::salvage::examine_store;

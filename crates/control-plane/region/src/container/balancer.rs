@@ -24,7 +24,9 @@ pub(super) fn start(region: &Region, listen: SocketAddr) -> Result {
             }
         }
     };
-    thread::Builder::new().spawn(serve).map(drop).map_err(Error::io("cannot start a thread"))
+    // The main thread installs the signal handlers later.
+    strongroom_hsm::with_signals_blocked(|| thread::Builder::new().spawn(serve).map(drop))
+        .map_err(Error::io("cannot start a thread"))
 }
 
 /// Round robin. If no HSM runs, the client is disconnected, and tries again.

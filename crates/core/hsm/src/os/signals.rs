@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicBool;
 use nix::sys::signal::{SigSet, SigmaskHow};
 
 /// From now on each of these signals sets its flag, if it has one, and then writes a byte to `waker`.
-/// Call this before starting threads, because only the calling thread defers a signal that arrives meanwhile.
+/// A thread that starts before this call must start within [`with_signals_blocked`].
 ///
 /// # Errors
 /// If the system fails.
@@ -17,13 +17,24 @@ pub fn catch_signals(
     waker: &UnixStream,
 ) -> io::Result<()> {
     // signal-hook installs its handler before it stores the action, and drops a signal that arrives in between.
-    let previous_mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
-    let registered = signals.iter().try_for_each(|&(signal, flag)| {
-        if let Some(flag) = flag {
-            signal_hook::flag::register(signal, Arc::clone(flag))?;
+    with_signals_blocked(|| {
+        for &(signal, flag) in signals {
+            if let Some(flag) = flag {
+                signal_hook::flag::register(signal, Arc::clone(flag))?;
+            }
+            signal_hook::low_level::pipe::register(signal, waker.try_clone()?)?;
         }
-        signal_hook::low_level::pipe::register(signal, waker.try_clone()?).map(drop)
-    });
+        Ok(())
+    })
+}
+
+/// Runs `work` while this thread blocks all signals. Threads that it starts keep them blocked.
+///
+/// # Errors
+/// If `work` or the system fails.
+pub fn with_signals_blocked(work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let previous_mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+    let result = work();
     previous_mask.thread_set_mask()?;
-    registered
+    result
 }
