@@ -1,7 +1,7 @@
 """Three appliances with both gateways, by the manual's page as printed: a power cut, a new resolver, an upgrade, and the loss of the site.
 
 Environment: STRONGROOM, with the appliance's init and the PKCS#11 module beside it; S3, which is moto's command.
-The cluster begins on the last release's image.
+The cluster begins on the last release's image, which the Rust in the prefix RELEASED_RUST builds.
 """
 
 import atexit
@@ -306,7 +306,7 @@ def show_consoles_after_failure():
 
 def main():
     if not (WORK_DIR / "newer.img").exists():
-        (WORK_DIR / "first.img").symlink_to(released_image("0.5.0"))
+        (WORK_DIR / "first.img").symlink_to(released_image("0.5.0", os.environ["RELEASED_RUST"]))
         make_image(WORK_DIR / "newer", PROGRAMS)
     isolate()
     atexit.register(show_consoles_after_failure)

@@ -37,15 +37,20 @@ def make_image(stem, programs, version="test", added=None):
     return Path(f"{stem}.img")
 
 
-def released_image(version):
-    """The image that a release's own commit builds, which takes minutes, once. Call it before `isolate`."""
+def released_image(version, rust):
+    """The image that a release's own commit builds, which takes minutes, once. Call it before `isolate`.
+
+    `rust` is the prefix of that release's Rust.
+    """
     def build(directory):
         commit = (REPOSITORY / "tests/released" / version / "commit").read_text().strip()
         sources = directory / "sources"
         sources.mkdir()
         run("git", "-C", REPOSITORY, "archive", commit, "-o", sources / "sources.tar")
         run("tar", "-xf", "sources.tar", cwd=sources)
-        run("cargo", "xtask", "dist", "--appliance", cwd=sources, env={"CARGO_INCREMENTAL": "0"}, timeout=RELEASE_BUILD_TIMEOUT_SECONDS)
+        # The test's own library path has the libraries of today's compiler.
+        variables = {"RUSTC": f"{rust}/bin/rustc", "LD_LIBRARY_PATH": "", "CARGO_INCREMENTAL": "0"}
+        run(f"{rust}/bin/cargo", "xtask", "dist", "--appliance", cwd=sources, env=variables, timeout=RELEASE_BUILD_TIMEOUT_SECONDS)
         [image] = sources.glob("target/dist-appliance/*.img")
         image.rename(directory / "appliance.img")
         shutil.rmtree(sources)

@@ -89,7 +89,12 @@ fn appliance_gives_no_key_to_another_machine_image_or_volume() {
 #[test]
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn appliances_survive_power_cut_upgrade_and_site_loss() {
-    with_appliance("appliance_cluster").env("S3", moto_server()).passes();
+    // 0.5.0 relies on a layout of `target` that cargo 1.100 no longer has.
+    let rust = conda("rust-1.94.0", &["rust=1.94.0"]);
+    with_appliance("appliance_cluster")
+        .env("S3", moto_server())
+        .env("RELEASED_RUST", rust)
+        .passes();
 }
 
 #[test]
