@@ -1,7 +1,7 @@
 //! What must hold among the HSMs during a run, and at its end.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, Hash, Hasher};
+use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,10 +57,10 @@ pub(crate) async fn watch(world: Arc<World>) {
     }
 }
 
-/// A hash of all records. `State::digest` would spend a fifth of a run in SHA-256.
+/// With `State::digest`, a run would spend most of its time here.
 fn checksum(state: &State) -> u64 {
     let mut hasher = foldhash::quality::FixedState::default().build_hasher();
-    state.records().for_each(|record| record.hash(&mut hasher));
+    state.hash_into(&mut hasher);
     hasher.finish()
 }
 

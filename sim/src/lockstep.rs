@@ -11,6 +11,7 @@ use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -120,14 +121,25 @@ pub fn pass(time: Duration) {
     block_on(sleep(time));
 }
 
-/// Gates on threads of the bridge look again after each millisecond of virtual time.
+/// Wakes a waiting thread at the next millisecond of virtual time after a notification, or at its timeout. The runtime
+/// does the polling, because a switch of threads costs much more than a timer.
 struct PollingScheduler;
 
 impl Scheduler for PollingScheduler {
-    fn wait(&self, timeout: Duration, ready: &dyn Fn() -> bool) -> bool {
+    fn wait(
+        &self,
+        timeout: Duration,
+        notifications: &Arc<AtomicU64>,
+        ready: &dyn Fn() -> bool,
+    ) -> bool {
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
-            pass(Duration::from_millis(1));
+            let (count, seen) = (Arc::clone(notifications), notifications.load(Ordering::Relaxed));
+            block_on(async move {
+                while count.load(Ordering::Relaxed) == seen && Instant::now() < deadline {
+                    sleep(Duration::from_millis(1)).await;
+                }
+            });
             if ready() {
                 return true;
             }
@@ -138,8 +150,6 @@ impl Scheduler for PollingScheduler {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
-
     use strongroom_vault::WaitCondition;
 
     use super::*;

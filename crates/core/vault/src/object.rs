@@ -98,7 +98,7 @@ impl std::ops::BitOr for AttributeFlags {
 }
 
 /// An object's unsealed metadata. At most about 500 bytes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ObjectMetadata {
     /// CKA_CLASS (CKO_…).
     pub class: u64,
@@ -140,7 +140,7 @@ impl ObjectMetadata {
 }
 
 /// A token object.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Object {
     /// The handle that applications use.
     pub handle: Handle,

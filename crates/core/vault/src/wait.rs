@@ -6,7 +6,8 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 thread_local! {
@@ -16,7 +17,13 @@ thread_local! {
 /// Makes a simulated thread wait.
 pub trait Scheduler {
     /// Lets others run until `ready` gives true, for `timeout` of virtual time at most. Returns whether it did.
-    fn wait(&self, timeout: Duration, ready: &dyn Fn() -> bool) -> bool;
+    /// `notifications` counts the calls of [`WaitCondition::notify`].
+    fn wait(
+        &self,
+        timeout: Duration,
+        notifications: &Arc<AtomicU64>,
+        ready: &dyn Fn() -> bool,
+    ) -> bool;
 }
 
 /// From now on this thread waits by `scheduler`; with `None`, by the operating system again.
@@ -29,13 +36,15 @@ pub fn schedule_by(scheduler: Option<Rc<dyn Scheduler>>) {
 pub struct WaitCondition {
     lock: Mutex<()>,
     moved: Condvar,
+    /// Only once a simulated thread has waited here.
+    notifications: OnceLock<Arc<AtomicU64>>,
 }
 
 impl WaitCondition {
     /// A gate at which nobody waits.
     #[must_use]
     pub const fn new() -> Self {
-        Self { lock: Mutex::new(()), moved: Condvar::new() }
+        Self { lock: Mutex::new(()), moved: Condvar::new(), notifications: OnceLock::new() }
     }
 
     /// Waits until `ready` gives true, for `timeout` at most. Returns whether it did. `ready` may take what it looks
@@ -46,7 +55,7 @@ impl WaitCondition {
         }
         let scheduler = SCHEDULER.with_borrow(Clone::clone);
         if let Some(scheduler) = scheduler {
-            return scheduler.wait(timeout, &ready);
+            return scheduler.wait(timeout, self.notifications.get_or_init(Arc::default), &ready);
         }
         let guard = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
         let (_guard, timeout) = self
@@ -58,6 +67,9 @@ impl WaitCondition {
 
     /// Wakes the waiters. Call it after the change that they wait for.
     pub fn notify(&self) {
+        if let Some(notifications) = self.notifications.get() {
+            notifications.fetch_add(1, Ordering::Relaxed);
+        }
         let _guard = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.moved.notify_all();
     }
@@ -65,7 +77,7 @@ impl WaitCondition {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::atomic::AtomicBool;
 
     use super::*;
 
@@ -86,7 +98,7 @@ mod tests {
     fn a_scheduled_thread_waits_by_its_scheduler() {
         struct Never;
         impl Scheduler for Never {
-            fn wait(&self, _: Duration, ready: &dyn Fn() -> bool) -> bool {
+            fn wait(&self, _: Duration, _: &Arc<AtomicU64>, ready: &dyn Fn() -> bool) -> bool {
                 ready()
             }
         }

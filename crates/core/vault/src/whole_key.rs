@@ -16,7 +16,7 @@ use crate::{AttributeFlags, Handle, Object, ObjectId, ObjectMetadata, Role, User
 pub struct PublicKeyHash(pub [u8; 16]);
 
 /// What ties a private key, a public key or a certificate to the others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct KeyLink {
     /// Equal for a private key's version, its public halves and its certificates.
     pub public_key: PublicKeyHash,
@@ -25,7 +25,7 @@ pub struct KeyLink {
 }
 
 /// Whether an object belongs to a private key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LinkState {
     /// Not decided yet, because some objects' public keys were unknown.
     Pending,

@@ -1,7 +1,7 @@
 //! Requests that arrive while a reconnected HSM reports its logins and failed logins to the cluster.
 
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use crate::support::*;
 struct ResumeOnWait(mpsc::Sender<()>);
 
 impl Scheduler for ResumeOnWait {
-    fn wait(&self, timeout: Duration, ready: &dyn Fn() -> bool) -> bool {
+    fn wait(&self, timeout: Duration, _: &Arc<AtomicU64>, ready: &dyn Fn() -> bool) -> bool {
         let _ = self.0.send(());
         let start = Instant::now();
         while start.elapsed() < timeout {

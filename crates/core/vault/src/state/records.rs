@@ -1,10 +1,12 @@
 //! The state as records: built again from them, and hashed.
 
+use std::hash::{Hash, Hasher};
+
 use aws_lc_rs::digest;
 
 use super::State;
 use crate::codec::{self, RecordKey};
-use crate::{Handle, LogIndex};
+use crate::{Handle, LogIndex, Object};
 
 impl State {
     /// Puts one of the store's records. All are put, in any order, and then
@@ -104,6 +106,20 @@ impl State {
 
     /// All records, as a store holds them after writing every change.
     pub fn records(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+        self.records_with(self.objects.iter())
+    }
+
+    /// Feeds the whole state to `hasher`: much faster than [`State::digest`], but comparable only within one build.
+    pub fn hash_into(&self, hasher: &mut impl Hasher) {
+        self.records_with(std::iter::empty()).for_each(|record| record.hash(hasher));
+        self.objects.iter().for_each(|object| object.hash(hasher));
+    }
+
+    /// The records of `objects`, among those of all other tables.
+    fn records_with<'a>(
+        &'a self,
+        objects: impl Iterator<Item = &'a Object>,
+    ) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
         let progress = (RecordKey::Progress, codec::encode_progress(&self.progress));
         let cluster = self.cluster.iter();
         let cluster = cluster.map(|cluster| (RecordKey::Cluster, codec::encode_cluster(cluster)));
@@ -111,7 +127,6 @@ impl State {
             self.users.iter().map(|user| (RecordKey::User(user.id), codec::encode_user(user)));
         let logins = self.logins.values();
         let logins = logins.map(|login| (RecordKey::Login(login.id), codec::encode_login(login)));
-        let objects = self.objects.iter();
         let objects =
             objects.map(|object| (RecordKey::Object(object.handle), codec::encode_object(object)));
         let clients = self.replies.iter();
