@@ -106,7 +106,7 @@ fn serve(mut connection: UnixStream) {
 pub(super) fn answers_seeds() -> Vec<Vec<u8>> {
     let reply = |outcome| Reply { log_index: 7, outcome, ..Reply::default() };
     let hello = || {
-        reply(Some(Outcome::Hello(HelloReply {
+        reply(Some(Outcome::Hello(Box::new(HelloReply {
             api_level: strongroom_wire::API_LEVEL_MAX,
             hsm_id: "hsm-2345672345a".into(),
             cluster_id: "cluster-7kzqyl3m2ab".into(),
@@ -117,7 +117,7 @@ pub(super) fn answers_seeds() -> Vec<Vec<u8>> {
             hsms: 1,
             zone: String::new(),
             ..HelloReply::default()
-        })))
+        }))))
     };
     let ticket = LoginReply {
         user: String::new(),

@@ -114,7 +114,10 @@ pub(super) fn reply_seeds() -> Vec<Vec<u8>> {
     let mut data = Data::default();
     data.data = vec![1; 32];
     let outcomes = [
-        Outcome::Hello(HelloReply { hsm_id: "hsm-2345672345a".into(), ..HelloReply::default() }),
+        Outcome::Hello(Box::new(HelloReply {
+            hsm_id: "hsm-2345672345a".into(),
+            ..HelloReply::default()
+        })),
         Outcome::Login(LoginReply {
             user: String::new(),
             ticket: vec![9; 96],

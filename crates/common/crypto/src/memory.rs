@@ -152,21 +152,22 @@ pub struct WipingAllocator;
 
 static WIPES: AtomicBool = AtomicBool::new(false);
 
+// Inlined, these functions would be compiled with the binary's crate, which is optimised for size.
 // SAFETY: every block comes from `System` and goes back to it with the same layout.
 unsafe impl GlobalAlloc for WipingAllocator {
-    #[inline]
+    #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's contract is the same.
         unsafe { System.alloc(layout) }
     }
 
-    #[inline]
+    #[inline(never)]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's contract is the same.
         unsafe { System.alloc_zeroed(layout) }
     }
 
-    #[inline]
+    #[inline(never)]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: the caller owns the block, which has this layout.
         unsafe {

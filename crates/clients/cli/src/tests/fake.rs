@@ -180,7 +180,7 @@ impl State {
                 version_build: 0,
                 fips_mode: false,
             })),
-            Operation::ClusterInfo(_) => Some(Outcome::ClusterInfo(self.cluster.clone())),
+            Operation::ClusterInfo(_) => Some(Outcome::ClusterInfo(Box::new(self.cluster.clone()))),
             Operation::ClusterCsr(_) => Some(Outcome::ClusterCsr(ClusterCsrReply {
                 csr: "a request".into(),
                 generation: 2,
@@ -194,11 +194,11 @@ impl State {
                 self.governed = Some(operation);
                 None
             }
-            Operation::KeyInfo(_) => Some(Outcome::KeyInfo(KeyInfoReply {
+            Operation::KeyInfo(_) => Some(Outcome::KeyInfo(Box::new(KeyInfoReply {
                 owner: "cu1".into(),
                 access: self.options.access.clone(),
                 rules: self.rules.clone(),
-            })),
+            }))),
             Operation::MaskingKeys(_) => {
                 let fingerprints = vec![vec![1], vec![2]];
                 let cluster_id = self.cluster_id.to_owned();

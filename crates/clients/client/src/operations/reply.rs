@@ -68,9 +68,9 @@ replies! {
         Encrypted(reply) => Self { data: reply.data, iv: reply.iv };
     AttributesReply: Attributes(reply) => reply;
     AuditPage: AuditPage(reply) => reply;
-    AuditStatusReply: AuditStatus(reply) => reply;
+    AuditStatusReply: AuditStatus(reply) => *reply;
     ClusterCsrReply: ClusterCsr(reply) => reply;
-    ClusterInfoReply: ClusterInfo(reply) => reply;
+    ClusterInfoReply: ClusterInfo(reply) => *reply;
     DeletedKeysReply: DeletedKeys(reply) => reply;
     KeysReply: Keys(reply) => reply;
     LastUsesReply: LastUses(reply) => *reply;
@@ -79,7 +79,7 @@ replies! {
     EncryptedReply: Encrypted(reply) => reply;
     FoundReply: Found(reply) => reply;
     HsmInfoReply: HsmInfo(reply) => reply;
-    KeyInfoReply: KeyInfo(reply) => reply;
+    KeyInfoReply: KeyInfo(reply) => *reply;
     AccessRecordsReply: AccessRecords(reply) => reply;
     KeyPartsReply: KeyParts(reply) => reply;
     LoginReply: Login(reply) => reply;

@@ -325,7 +325,7 @@ impl Connection {
             ticket: Zeroizing::default(),
             topology: hello.topology.take(),
         });
-        Ok(hello)
+        Ok(*hello)
     }
 
     /// Notes the reply to a login that asked to be attached. The former attachment may be gone even if it failed.

@@ -436,7 +436,7 @@ impl Shared {
 
     fn hello(&self, nonce: &[u8]) -> Outcome {
         let state = self.state.lock().unwrap();
-        Outcome::Hello(HelloReply {
+        Outcome::Hello(Box::new(HelloReply {
             api_level: 1,
             hsm_id: self.hsm_id.clone(),
             cluster_id: state.cluster_id.clone().unwrap_or(CLUSTER_ID.into()),
@@ -449,7 +449,7 @@ impl Shared {
             hsms: 1,
             zone: self.zone.clone(),
             ..HelloReply::default()
-        })
+        }))
     }
 
     fn login(&self, public_key: &[u8]) -> Outcome {

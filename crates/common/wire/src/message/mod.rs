@@ -522,6 +522,7 @@ pub struct Reply {
 }
 
 /// The answers that carry something.
+// Large variants are boxed, because a round trip moves its reply some thirty times.
 #[derive(PartialEq, Oneof)]
 pub enum Outcome {
     /// Issuers and bindings.
@@ -534,8 +535,8 @@ pub enum Outcome {
     #[prost(message, tag = "240")]
     DescribedTokens(DescribedTokens),
     /// Answer to [`Hello`].
-    #[prost(message, tag = "17")]
-    Hello(HelloReply),
+    #[prost(message, boxed, tag = "17")]
+    Hello(Box<HelloReply>),
     /// Answer to [`Login`], [`ChildTicket`].
     #[prost(message, tag = "18")]
     Login(LoginReply),
@@ -577,8 +578,8 @@ pub enum Outcome {
     #[prost(message, tag = "48")]
     Topology(TopologyReply),
     /// Answer to [`ClusterInfo`].
-    #[prost(message, tag = "50")]
-    ClusterInfo(ClusterInfoReply),
+    #[prost(message, boxed, tag = "50")]
+    ClusterInfo(Box<ClusterInfoReply>),
     /// Answer to [`ClusterCsr`].
     #[prost(message, tag = "55")]
     ClusterCsr(ClusterCsrReply),
@@ -586,14 +587,14 @@ pub enum Outcome {
     #[prost(message, tag = "60")]
     Encapsulated(EncapsulatedReply),
     /// Answer to [`AuditStatus`].
-    #[prost(message, tag = "100")]
-    AuditStatus(AuditStatusReply),
+    #[prost(message, boxed, tag = "100")]
+    AuditStatus(Box<AuditStatusReply>),
     /// Answer to [`ReadAudit`].
     #[prost(message, tag = "101")]
     AuditPage(AuditPage),
     /// Answer to [`KeyInfo`].
-    #[prost(message, tag = "80")]
-    KeyInfo(KeyInfoReply),
+    #[prost(message, boxed, tag = "80")]
+    KeyInfo(Box<KeyInfoReply>),
     /// Answer to [`GenerateQuorumToken`], [`MfaChallenge`].
     #[prost(message, tag = "81")]
     QuorumToken(QuorumTokenReply),

@@ -59,7 +59,7 @@ impl Connection {
             key: status.key,
             inventory,
         });
-        Ok(Outcome::AuditStatus(reply))
+        Ok(Outcome::AuditStatus(Box::new(reply)))
     }
 
     /// Records of the log, or a part of one that is longer than a page.

@@ -165,7 +165,7 @@ impl Connection {
             }),
             rules: rules::shown(state, handle),
         });
-        Ok(Outcome::KeyInfo(reply))
+        Ok(Outcome::KeyInfo(Box::new(reply)))
     }
 
     pub(crate) fn generate_token(

@@ -90,7 +90,7 @@ impl Connection {
                 }
             },
         });
-        Outcome::ClusterInfo(reply)
+        Outcome::ClusterInfo(Box::new(reply))
     }
 
     pub(crate) fn set_join_policy(&mut self, request: SetJoinPolicy) -> Result<(), Error> {

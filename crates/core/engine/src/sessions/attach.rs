@@ -50,7 +50,7 @@ impl Connection {
             Personality::Token => message::Personality::Token,
             Personality::SoftHsm2 => message::Personality::SoftHsm2,
         };
-        Ok(Outcome::Hello(HelloReply {
+        Ok(Outcome::Hello(Box::new(HelloReply {
             takes_destroyed: true,
             api_level: level,
             hsm_id,
@@ -68,7 +68,7 @@ impl Connection {
             // The process around the engine knows these.
             cores: 0,
             api_cluster_id: String::new(),
-        }))
+        })))
     }
 
     /// Ties the connection to a client. A second Attach replaces the first.

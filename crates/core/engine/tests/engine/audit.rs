@@ -17,7 +17,7 @@ use crate::support::*;
 
 fn status(hsm: &Hsm, request: AuditStatus) -> AuditStatusReply {
     match hsm.admin().call(Operation::AuditStatus(request)) {
-        Ok(Some(Outcome::AuditStatus(status))) => status,
+        Ok(Some(Outcome::AuditStatus(status))) => *status,
         other => panic!("no status: {other:?}"),
     }
 }

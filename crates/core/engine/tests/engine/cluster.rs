@@ -43,7 +43,7 @@ fn automatic(hsm: &Hsm) -> Client {
 
 fn info(client: &mut Client) -> message::ClusterInfoReply {
     match client.call(Operation::ClusterInfo(ClusterInfo {})) {
-        Ok(Some(Outcome::ClusterInfo(info))) => info,
+        Ok(Some(Outcome::ClusterInfo(info))) => *info,
         other => panic!("{other:?}"),
     }
 }

@@ -25,7 +25,7 @@ fn set(handle: u64, change: SetKeyRules) -> Operation {
 
 fn info(client: &mut Client, handle: u64) -> KeyInfoReply {
     match client.call(Operation::KeyInfo(KeyInfo { handle })) {
-        Ok(Some(Outcome::KeyInfo(info))) => info,
+        Ok(Some(Outcome::KeyInfo(info))) => *info,
         other => panic!("{other:?}"),
     }
 }

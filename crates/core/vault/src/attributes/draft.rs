@@ -1,6 +1,7 @@
 //! A template and an operation's defaults become the metadata of a new object.
 
 use std::borrow::Cow;
+use std::sync::OnceLock;
 
 use cryptoki_sys::*;
 
@@ -124,9 +125,9 @@ pub fn draft(
             draft.put(row, attribute)?;
         }
     }
-    for row in table::TABLE.iter().chain(table::own_rows(object_kind)) {
+    for &(row, rule) in completion_rules(personality, origin, object_kind) {
         let absent = !template.iter().any(|attribute| attribute.kind == row.kind);
-        match row.rule(personality, origin, object_kind) {
+        match rule {
             TemplateRule::Mandatory if absent => return Err(incomplete(row.name)),
             TemplateRule::Optional(default) | TemplateRule::Only(default) if absent => {
                 draft.set_flag(row, default);
@@ -140,6 +141,35 @@ pub fn draft(
     }
     draft.finish(origin, object_kind, mechanism)?;
     Ok(draft)
+}
+
+type RowRule = (&'static AttributeSpec, TemplateRule);
+
+/// The rows that are mandatory or set a flag, in the table's order. They are cached, because a walk through the whole
+/// table is a large part of making a session key.
+fn completion_rules(
+    personality: Personality,
+    origin: CreationMethod,
+    object_kind: ObjectKind,
+) -> &'static [RowRule] {
+    const PERSONALITIES: usize = Personality::SoftHsm2 as usize + 1;
+    const METHODS: usize = CreationMethod::Derive as usize + 1;
+    const KINDS: usize = ObjectKind::DhParameters as usize + 1;
+    static CACHE: [[[OnceLock<Vec<RowRule>>; KINDS]; METHODS]; PERSONALITIES] =
+        [const { [const { [const { OnceLock::new() }; KINDS] }; METHODS] }; PERSONALITIES];
+
+    CACHE[personality as usize][origin as usize][object_kind as usize].get_or_init(|| {
+        let rows = table::TABLE.iter().chain(table::own_rows(object_kind));
+        rows.map(|row| (row, row.rule(personality, origin, object_kind)))
+            .filter(|&(row, rule)| match rule {
+                TemplateRule::Mandatory => true,
+                TemplateRule::Optional(_) | TemplateRule::Only(_) | TemplateRule::True => {
+                    is_flag(row)
+                }
+                TemplateRule::Absent | TemplateRule::ByHsm => false,
+            })
+            .collect()
+    })
 }
 
 impl ObjectDraft {

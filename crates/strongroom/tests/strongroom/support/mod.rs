@@ -174,7 +174,7 @@ pub(crate) fn hello(stream: &mut (impl Read + Write)) -> Result<HelloReply, Stri
     let reply: Reply = frame::read(stream, 1 << 20).map_err(|e| e.to_string())?;
     assert_eq!(reply.status, 0, "{}", reply.message);
     match reply.outcome {
-        Some(Outcome::Hello(hello)) => Ok(hello),
+        Some(Outcome::Hello(hello)) => Ok(*hello),
         _ => Err("no answer to hello".to_owned()),
     }
 }
