@@ -79,6 +79,7 @@ mod packages;
 mod pkcs11_provider;
 mod platforms;
 mod power_loss;
+mod proto;
 mod region_folder;
 mod released;
 mod replica_comparison;

@@ -58,6 +58,7 @@ pub(super) const SYSTEM: &[Package] = &[
     ("busybox-static", "its first programs"),
     ("e2fsprogs", "its disks"),
     ("valgrind", "branches and addresses that depend on secrets"),
+    ("protobuf-compiler", "protoc, which reads the published messages"),
 ];
 
 /// Extra packages for `--system --full`.

@@ -4,37 +4,10 @@
 //! change of a message.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-const SOURCES: &[&str] = &[
-    "message/mod.rs",
-    "message/audit.rs",
-    "message/batch.rs",
-    "message/cluster.rs",
-    "message/connection.rs",
-    "message/lifecycle.rs",
-    "message/object.rs",
-    "message/operation.rs",
-    "message/quorum.rs",
-    "message/replicate.rs",
-    "message/requests.rs",
-    "message/rules.rs",
-    "message/security_domain.rs",
-    "message/workload.rs",
-    "message/records.rs",
-    "message/salted.rs",
-    "message/template.rs",
-    "message/user.rs",
-    "admin.rs",
-    "status.rs",
-    "supervision.rs",
-    "backup.rs",
-    "overrides.rs",
-    "ownership.rs",
-    "appliance.rs",
-    "health.rs",
-    "position.rs",
-];
+/// The messages that HSMs send only to each other.
+const PEER_SOURCES: [&str; 4] = ["peer", "greeting.rs", "joining.rs", "leaving.rs"];
 
 #[test]
 fn the_proto_file_equals_the_messages() {
@@ -44,8 +17,8 @@ fn the_proto_file_equals_the_messages() {
          // Derived from crates/common/wire by its test `proto`; the sources say what each field means.\n\n\
          syntax = \"proto3\";\n\npackage strongroom;\n",
     );
-    for source in SOURCES {
-        let rust = std::fs::read_to_string(crate_folder.join("src").join(source)).expect(source);
+    for source in sources(&crate_folder.join("src")) {
+        let rust = std::fs::read_to_string(source).expect("a source file");
         // The code after the tests' attribute is not part of the protocol.
         let rust = rust.split("#[cfg(test)]").next().expect("a part").to_owned();
         translate(&rust, &mut text);
@@ -56,6 +29,15 @@ fn the_proto_file_equals_the_messages() {
     }
     let kept = std::fs::read_to_string(&path).expect("proto/strongroom.proto");
     assert!(kept == text, "proto/strongroom.proto is old: run the test with STRONGROOM_BLESS=1");
+}
+
+/// All files below a folder except [`PEER_SOURCES`], sorted.
+fn sources(folder: &Path) -> Vec<PathBuf> {
+    let entries = folder.read_dir().expect("a folder");
+    let mut paths = Vec::from_iter(entries.map(|entry| entry.expect("an entry").path()));
+    paths.retain(|path| !PEER_SOURCES.iter().any(|it| path.ends_with(it)));
+    paths.sort();
+    paths.into_iter().flat_map(|it| if it.is_dir() { sources(&it) } else { vec![it] }).collect()
 }
 
 /// One message or enumeration at a time; a oneof is found by its tags in the message that holds it.
@@ -70,24 +52,30 @@ fn translate(rust: &str, text: &mut String) {
             text.push_str("}\n");
         } else if item.derives.contains("Message") {
             write!(text, "\nmessage {} {{\n", item.name).expect("a string");
-            for field in fields(&item.body) {
+            let fields = fields(&item.body);
+            for field in &fields {
                 if let Some(oneof) = field.attribute("oneof") {
                     writeln!(text, "  oneof {} {{", field.name).expect("a string");
-                    let lines = &oneofs.iter().find(|(name, _)| *name == oneof).expect("a oneof").1;
+                    let members =
+                        &oneofs.iter().find(|(name, _)| *name == oneof).expect("a oneof").1;
                     // A decoder skips tags that are not on its list.
                     let tags = field.attribute("tags").expect("a list of tags");
                     let mut tags: Vec<&str> = tags.split(", ").collect();
-                    let mut used: Vec<&str> =
-                        lines.iter().filter_map(|line| line.rsplit(' ').next()).collect();
+                    let mut used: Vec<String> = members.iter().map(Field::tag).collect();
                     tags.sort_unstable();
                     used.sort_unstable();
                     assert_eq!(tags, used, "the tags of {oneof}");
-                    for line in lines {
-                        writeln!(text, "    {line};").expect("a string");
+                    for member in members {
+                        // Unlike in Rust, a oneof's members share their scope with the message's other fields.
+                        let name = match fields.iter().any(|it| it.name == member.name) {
+                            true => format!("{}_{}", member.name, field.name),
+                            false => member.name.clone(),
+                        };
+                        writeln!(text, "    {};", member.proto(&name)).expect("a string");
                     }
                     text.push_str("  }\n");
                 } else {
-                    writeln!(text, "  {};", field.proto()).expect("a string");
+                    writeln!(text, "  {};", field.proto(&field.name)).expect("a string");
                 }
             }
             text.push_str("}\n");
@@ -123,11 +111,11 @@ fn items(rust: &str) -> Vec<Item> {
     items
 }
 
-fn oneofs(rust: &str) -> Vec<(String, Vec<String>)> {
+fn oneofs(rust: &str) -> Vec<(String, Vec<Field>)> {
     items(rust)
         .into_iter()
         .filter(|item| item.derives.contains("Oneof"))
-        .map(|item| (item.name, fields(&item.body).iter().map(Field::proto).collect()))
+        .map(|item| (item.name, fields(&item.body)))
         .collect()
 }
 
@@ -167,15 +155,17 @@ impl Field {
         self.attributes.split(", ").any(|a| a == word)
     }
 
-    fn proto(&self) -> String {
+    fn tag(&self) -> String {
+        self.attribute("tag").expect("a tag")
+    }
+
+    fn proto(&self, name: &str) -> String {
         let kind = if let Some(name) = self.attribute("enumeration") {
-            name.rsplit("::").next().expect("a name").to_owned()
+            type_name(&name)
+        } else if let Some(types) = self.attribute("btree_map") {
+            format!("map<{types}>")
         } else if self.has("message") {
-            self.kind
-                .trim_start_matches("Option<")
-                .trim_start_matches("Vec<")
-                .trim_end_matches('>')
-                .to_owned()
+            type_name(&self.kind)
         } else {
             let first = self.attributes.split(", ").next().expect("a type");
             first.split(" = ").next().expect("a type").to_owned()
@@ -187,8 +177,13 @@ impl Field {
         } else {
             ""
         };
-        format!("{label}{kind} {} = {}", self.name, self.attribute("tag").expect("a tag"))
+        format!("{label}{kind} {name} = {}", self.tag())
     }
+}
+
+/// The innermost type without its path: `Caller` of `Option<Box<super::Caller>>`.
+fn type_name(rust: &str) -> String {
+    rust.trim_end_matches('>').rsplit(['<', ':']).next().expect("a name").to_owned()
 }
 
 fn variants(body: &str) -> Vec<(String, String)> {
