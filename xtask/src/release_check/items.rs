@@ -13,12 +13,15 @@ use crate::{debian, released};
 /// Scenarios of the simulation whose seeds take several times as long as the others'.
 const SLOW_SCENARIOS: [&str; 5] = ["far", "regions", "slow-", "stalled-", "starved"];
 
-/// The random operator's 100 seeds run in parts of this size.
-const OPERATOR_SEEDS: u32 = 10;
+/// The random operator's 100 seeds run in parts of this size. The first part is the test `operator::twenty_seeds`.
+const OPERATOR_SEEDS: u32 = 20;
 
-/// Tests that compile, measure memory, or run an emulated machine that needs all cores.
-const EXCLUSIVE_TESTS: [&str; 4] = [
+/// Tests that measure memory, or keep all cores busy with a compiler, several clusters, thousands of threads or
+/// emulated machines.
+const EXCLUSIVE_TESTS: [&str; 6] = [
     "fips::the_fips_build",
+    "operator::",
+    "servers::one_user_cannot_stop_another",
     "servers::soak",
     "virtual_machines::chart",
     "virtual_machines::appliances_survive",
@@ -161,10 +164,9 @@ fn commands() -> Result<Vec<Item>> {
         let command = format!("sim --scenario {scenario} --seeds {seeds}");
         add(&format!("simulation::{scenario}"), &command, CpuUsage::AllCores, &[]);
     }
-    for first in (1..=100).step_by(OPERATOR_SEEDS as usize) {
-        let seeds: Vec<_> = (first..first + OPERATOR_SEEDS).map(|seed| seed.to_string()).collect();
+    for first in (OPERATOR_SEEDS + 1..=100).step_by(OPERATOR_SEEDS as usize) {
         let name = format!("operator::seeds_{first}_to_{}", first + OPERATOR_SEEDS - 1);
-        let command = format!("operator --steps 10 --seed {}", seeds.join(" "));
+        let command = format!("operator --steps 10 --seed {first} --seeds {OPERATOR_SEEDS}");
         add(&name, &command, CpuUsage::AllCores, &[Root]);
     }
     add("fuzz::coverage", "fuzz coverage", CpuUsage::AllCores, &[CxxCompiler, Micromamba]);
