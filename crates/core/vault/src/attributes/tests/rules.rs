@@ -3,6 +3,8 @@
 use cryptoki_sys::*;
 
 use super::*;
+use crate::attributes::object_kind::ObjectKind;
+use crate::attributes::template_rule::TemplateRule;
 use crate::testing::{aes, aes_with, ckr};
 use crate::{AttributeFlags, ObjectMetadata};
 
@@ -199,6 +201,32 @@ fn what_is_not_modifiable_changes_no_more_but_may_be_trusted() {
         assert!(change(&key, personality, &admin(), &[yes(CKA_TRUSTED)]).is_ok());
         // Setting the current value changes nothing.
         assert!(change(&key, personality, &owner(), &[no(CKA_MODIFIABLE)]).is_ok());
+    }
+}
+
+#[test]
+fn object_has_each_attribute_that_one_of_its_creation_methods_gives() {
+    use CreationMethod::{Create, Derive, Generate, GeneratePrivate, Unwrap};
+    use ObjectKind::{Aes, EcPrivate, EcPublic, Generic, PqPrivate, RsaPrivate, RsaPublic};
+    for kind in [Aes, EcPrivate, EcPublic, Generic, PqPrivate, RsaPrivate, RsaPublic] {
+        for row in table::TABLE {
+            let gives = |method| {
+                BOTH.iter().any(|&it| row.uses(it).rule(method, kind) != TemplateRule::Absent)
+            };
+            let is_given =
+                [Create, Derive, Generate, GeneratePrivate, Unwrap].into_iter().any(gives);
+            assert_eq!(row.is_of(kind), is_given, "{} of {kind:?}", row.name);
+        }
+    }
+}
+
+#[test]
+fn admin_in_cloudhsm_changes_neither_label_nor_id() {
+    let key = aes(Personality::CloudHsm);
+    for kind in [CKA_LABEL, CKA_ID] {
+        let change_as = |who| change(&key, Personality::CloudHsm, &who, &[bytes(kind)]);
+        assert_eq!(ckr(change_as(admin())), CKR_ATTRIBUTE_READ_ONLY);
+        assert!(change_as(owner()).is_ok());
     }
 }
 

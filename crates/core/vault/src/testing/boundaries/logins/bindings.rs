@@ -137,6 +137,18 @@ fn removed_binding_ends_only_its_own_logins() {
     expect(it.workload_login(removed, 0, 1), "changed during the login");
 }
 
+/// A cut-off HSM keeps its logins outside the state, where the removal can't close them.
+#[test]
+fn login_of_a_removed_binding_has_no_user() {
+    let mut it = TestCluster::new(LEVEL);
+    let binding = it.bind(key_binding(it.alice, 1));
+    let id = opened(it.workload_login(binding, 0, 1));
+    let login = it.vault.state.login(id).expect("open").clone();
+    assert_eq!(it.vault.state.user_of_login(&login).map(|user| user.id), Some(it.alice));
+    expect(it.change_trust(TrustChange::RemoveBinding(binding)), OK);
+    assert_eq!(it.vault.state.user_of_login(&login), None);
+}
+
 #[test]
 fn binding_for_a_kms_role_opens_no_login() {
     let mut it = TestCluster::new(LEVEL);
