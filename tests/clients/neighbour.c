@@ -23,6 +23,8 @@ static atomic_bool is_over;
 static atomic_long latencies[LATENCY_US_MAX + 1];
 /* Shared with the workers: their calls that have failed. */
 static atomic_int *refusals;
+/* Shared with the workers: how many of them have yet to make their key. */
+static atomic_int *starting;
 
 static long now_us(void)
 {
@@ -177,6 +179,9 @@ static void take(const char *resource)
     CK_SESSION_HANDLE session = start();
     if (strcmp(resource, "connections") == 0) {
         make_key(session);
+        /* The threads saturate the machine, which would delay the other workers' logins. */
+        for (--*starting; *starting > 0 && *refusals == 0;)
+            usleep(100000);
         spawn(64, sign_until_told);
         join(64);
     } else if (strcmp(resource, "session-objects") == 0) {
@@ -224,7 +229,7 @@ static void run_workers(const char *resource, int count)
         }
     }
     close(done[1]);
-    /* The module hides a refused connection, so a byte of input tells of it. */
+    /* The module hides that an HSM is full, so a byte of input tells of it. */
     if (strcmp(resource, "connections") == 0)
         *refusals += read(STDIN_FILENO, &count, 1) >= 0;
     CHECK(read(done[0], &count, 1) == 0);
@@ -234,7 +239,9 @@ int main(int argc, char **argv)
 {
     CHECK(argc >= 3);
     int count = atoi(argv[2]);
-    refusals = mmap(NULL, sizeof *refusals, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    refusals = mmap(NULL, 2 * sizeof *refusals, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    starting = refusals + 1;
+    *starting = count;
     if (strcmp(argv[1], "good") == 0) {
         CHECK(argc == 4);
         be_good(count, atoi(argv[3]));

@@ -39,6 +39,10 @@ def cap(percent):
     cli("prod", ADMIN_PIN, "user", "set-cap", "--username", "bad", "--percent", percent)
 
 
+def connection_metrics(name):
+    return [server.metric(f"strongroom_hsm_limit_{name}", resource="connections") or 0 for server in servers]
+
+
 @contextmanager
 def neighbour(name, count, pin=BAD_PIN, refusal=None):
     """Runs until it holds all that it gets. Its module must have logged `refusal`."""
@@ -46,15 +50,14 @@ def neighbour(name, count, pin=BAD_PIN, refusal=None):
     with log.open("w") as errors, subprocess.Popen([os.environ["NEIGHBOUR"], name, str(count)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                                    stderr=errors, env={**os.environ, **environment(pin), "STRONGROOM_LOG": "info"}) as process:
         if name == "connections":
-            # On a busy machine the same metric counts earlier waits for a processor.
-            wait_for("an HSM refuses a connection",
-                     lambda: any(it.metric("strongroom_hsm_limit_refusals_total", resource="connections") for it in servers), seconds=180)
+            # One user gets about 1,920. A refusal may never come: on a busy machine, the HSM finds idle ones to close instead.
+            wait_for("an HSM is full", lambda: max(connection_metrics("used")) >= 1900, seconds=180)
             os.write(process.stdin.fileno(), b"\n")
         assert process.stdout.readline(), log.read_text()[-2000:]
         assert refusal is None or refusal in log.read_text(), log.read_text()[-2000:]
         yield
         assert process.poll() is None, log.read_text()[-2000:]
-    assert process.returncode == 0, log.read_text()[-2000:]
+    assert process.returncode == 0, [line for line in log.read_text().splitlines() if "strongroom-pkcs11[" not in line][-20:]
 
 
 def assert_named(*words, meanwhile=None):
@@ -144,17 +147,20 @@ with case("lone_user_never_waits"):
     good()
     assert not problems("prod", "limit-near")
 
-with case("connections"):
-    check("connections", neighbour("connections", 35 * HSMS), "connections", "most by bad (1,")
-
+# Before any load, which would keep the programs from an HSM, and leave room for doctor there.
 with case("doctor_names_the_cap"), neighbour("idle", 45 * HSMS):
     cap(1)
+    refusals = sum(connection_metrics("refusals_total"))
     report = attempt("doctor", env=environment(BAD_PIN))
     cap(100)
     assert "capped bad at 1 %" in report.stdout, report
+    wait_for("the refusal is counted", lambda: sum(connection_metrics("refusals_total")) > refusals)
 
 with case("threads_share_the_connections_of_a_capped_user"), capped(neighbour("threads", 1)):
     cap(100)
+
+with case("connections"):
+    check("connections", neighbour("connections", 35 * HSMS), "connections", "most by bad (1,")
 
 with case("connections_without_a_login"):
     check("strangers' connections", flood(2223, 2100), "connections", f"most by {STRANGER} without a login")
