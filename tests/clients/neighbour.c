@@ -24,7 +24,7 @@ static atomic_long latencies[LATENCY_US_MAX + 1];
 /* Shared with the workers: their calls that have failed. */
 static atomic_int *refusals;
 /* Shared with the workers: how many of them have yet to make their key. */
-static atomic_int *starting;
+static atomic_int *starting_workers;
 
 static long now_us(void)
 {
@@ -180,7 +180,7 @@ static void take(const char *resource)
     if (strcmp(resource, "connections") == 0) {
         make_key(session);
         /* The threads saturate the machine, which would delay the other workers' logins. */
-        for (--*starting; *starting > 0 && *refusals == 0;)
+        for (--*starting_workers; *starting_workers > 0 && *refusals == 0;)
             usleep(100000);
         spawn(64, sign_until_told);
         join(64);
@@ -240,8 +240,8 @@ int main(int argc, char **argv)
     CHECK(argc >= 3);
     int count = atoi(argv[2]);
     refusals = mmap(NULL, 2 * sizeof *refusals, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    starting = refusals + 1;
-    *starting = count;
+    starting_workers = refusals + 1;
+    *starting_workers = count;
     if (strcmp(argv[1], "good") == 0) {
         CHECK(argc == 4);
         be_good(count, atoi(argv[3]));

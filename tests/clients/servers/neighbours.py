@@ -43,6 +43,11 @@ def connection_metrics(name):
     return [server.metric(f"strongroom_hsm_limit_{name}", resource="connections") or 0 for server in servers]
 
 
+def own_errors(log):
+    """The program's last lines, without those of its module."""
+    return [line for line in log.read_text().splitlines() if "strongroom-pkcs11[" not in line][-20:]
+
+
 @contextmanager
 def neighbour(name, count, pin=BAD_PIN, refusal=None):
     """Runs until it holds all that it gets. Its module must have logged `refusal`."""
@@ -50,14 +55,14 @@ def neighbour(name, count, pin=BAD_PIN, refusal=None):
     with log.open("w") as errors, subprocess.Popen([os.environ["NEIGHBOUR"], name, str(count)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                                    stderr=errors, env={**os.environ, **environment(pin), "STRONGROOM_LOG": "info"}) as process:
         if name == "connections":
-            # One user gets about 1,920. A refusal may never come: on a busy machine, the HSM finds idle ones to close instead.
-            wait_for("an HSM is full", lambda: max(connection_metrics("used")) >= 1900, seconds=180)
+            # One user's share is 1,924. A refusal may never come: on a busy machine, the HSM finds idle ones to close instead.
+            assert poll(lambda: max(connection_metrics("used")) >= 1924, seconds=180), ("no HSM is full", own_errors(log))
             os.write(process.stdin.fileno(), b"\n")
         assert process.stdout.readline(), log.read_text()[-2000:]
         assert refusal is None or refusal in log.read_text(), log.read_text()[-2000:]
         yield
         assert process.poll() is None, log.read_text()[-2000:]
-    assert process.returncode == 0, [line for line in log.read_text().splitlines() if "strongroom-pkcs11[" not in line][-20:]
+    assert process.returncode == 0, own_errors(log)
 
 
 def assert_named(*words, meanwhile=None):
@@ -147,7 +152,7 @@ with case("lone_user_never_waits"):
     good()
     assert not problems("prod", "limit-near")
 
-# Before any load, which would keep the programs from an HSM, and leave room for doctor there.
+# Runs before any load: a loaded HSM may get too few programs to reach the cap.
 with case("doctor_names_the_cap"), neighbour("idle", 45 * HSMS):
     cap(1)
     refusals = sum(connection_metrics("refusals_total"))
