@@ -6,7 +6,7 @@ import shlex
 import shutil
 from pathlib import Path
 
-from harness import case, finish, strongroom, wait_for
+from harness import attempt, case, finish, strongroom, wait_for
 from harness.servers import INIT, KIT, OWNER, Server, assert_healthy, killed_at, labels, make_key, problems, refused_as, reported, status
 
 JOIN = ["--dir", "prod", *OWNER, "--yes"]
@@ -25,9 +25,19 @@ def dry_run(*arguments):
     return steps
 
 
-def cure(kind):
+def cure(kind, choice=0):
     [message] = wait_for(kind, lambda: problems("prod", kind))
-    return shlex.split(re.search("`strongroom ([^`]*)`", message)[1])
+    return shlex.split(re.findall("`strongroom ([^`]*)`", message)[choice])
+
+
+def replace_until_joined(old, new):
+    """Fails in another directory once the new server has joined, because the clients' file can't be written."""
+    shutil.rmtree("laptop")
+    shutil.copytree("prod", "laptop")
+    Path("laptop/client.json").unlink()
+    Path("laptop/client.json").mkdir()
+    assert attempt("replace", old, new, "--dir", "laptop", *OWNER, "--yes").returncode == 1
+    assert {str(old), str(new)} <= {it["server"] for it in reported("add", b, *JOIN)["hsms"]}
 
 
 a, b, c, d, e = (Server("--backup-to", "backups") for _ in range(5))
@@ -65,5 +75,20 @@ with case("server_that_missed_all_changes_has_a_cure"):
     strongroom(*cure("member-list-outdated"), *KIT)
     assert_healthy("prod", [a, b, e])
     assert labels("prod") == {"payroll"}
+
+with case("replacement_ends_when_its_new_server_is_replaced"):
+    replace_until_joined(a, c)
+    assert problems("prod", "command-unfinished")
+    strongroom("replace", c, "--force", *JOIN)
+    assert not problems("prod", "command-unfinished")
+    assert_healthy("prod", [a, b, c, e])
+
+with case("replacement_is_given_up_after_its_new_server_has_left"):
+    replace_until_joined(c, d)
+    strongroom("leave", d, "--dir", "prod")
+    # `--force` is too late for a new key.
+    assert "has left with a receipt" in attempt(*cure("command-unfinished", choice=1), *KIT).stderr
+    assert_healthy("prod", [a, b, c, e])
+    assert not problems("prod", "command-unfinished")
 
 finish("plans")

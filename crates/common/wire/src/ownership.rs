@@ -117,9 +117,14 @@ impl UnfinishedCommand {
     /// reports by itself.
     #[must_use]
     pub fn is_complete(&self, members: &[MemberStatus]) -> bool {
+        // Version 0.5.0 keeps the record of a `replace` that has ended with the removal of its new server.
+        let has_ended =
+            self.text.starts_with("replace ") && self.joining.is_empty() && !self.distrusted;
+        let has_left =
+            self.leaving.iter().all(|old| members.iter().all(|it| it.hsm_id != old.hsm_id));
         self.kind() == CommandKind::Members
             && self.not_joined(members).next().is_none()
-            && self.leaving.iter().all(|old| members.iter().all(|it| it.hsm_id != old.hsm_id))
+            && (has_left || has_ended)
     }
 }
 

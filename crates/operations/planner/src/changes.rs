@@ -121,10 +121,11 @@ impl Planner<'_> {
         let server =
             self.initial().description().hsm(hsm_id).ok().and_then(|hsm| hsm.server.as_ref());
         let Some(server) = server.filter(|it| it.has_joined) else { return Ok(()) };
-        let is_recorded = self
-            .record_of_leaving(&old.hsm_id)
-            .is_some_and(|it| it.joining.iter().any(|it| it.name == new.name));
-        if is_recorded || old.leaving.is_some() || server.replaces.as_ref() == Some(&old.hsm_id) {
+        let is_successor = match self.record_of_leaving(&old.hsm_id) {
+            Some(record) => record.joining.iter().any(|it| it.name == new.name),
+            None => old.leaving.is_some(),
+        };
+        if is_successor || server.replaces.as_ref() == Some(&old.hsm_id) {
             return Ok(());
         }
         refuse!(
@@ -261,15 +262,22 @@ impl Planner<'_> {
     pub(crate) fn leave(&self, name: &str, force: bool) -> Need {
         self.lock_appliances(force.then_some(name))?;
         let initial = self.initial().description();
-        let is_named = |record: &_| {
-            records::adds(
-                record,
-                initial
-                    .find_hsm(name)
-                    .map_or(name, |hsm| hsm.location().map_or(name, |it| &it.name)),
-            )
-        };
-        if let Some(hsm) = initial.find_hsm(name) {
+        let found = initial.find_hsm(name);
+        let server = found.and_then(HsmDescription::location).map_or(name, |it| &it.name);
+        let is_only_expected = found.is_none()
+            && self.request.has_kit
+            && self.initial().unfinished().iter().any(|it| records::adds(it, name));
+        if is_only_expected {
+            // This comes first: `status` advises `--force`, which is refused for a server that has given a receipt.
+            self.give_up_records(name)?;
+            self.report(
+                "given up",
+                format_args!(
+                    "{name} is no longer expected. If it is claimed, `add` erases it first"
+                ),
+            )?;
+        }
+        if let Some(hsm) = found {
             let (force, mut marked) =
                 (force || self.is_distrusted(hsm), self.description().clone());
             self.keep_replaced_servers(hsm, &mut marked);
@@ -281,14 +289,7 @@ impl Planner<'_> {
                 name,
                 force && initial.find_departed(name).is_none_or(has_joined),
             )?;
-        } else if self.request.has_kit && self.initial().unfinished().iter().any(is_named) {
-            self.report(
-                "given up",
-                format_args!(
-                    "{name} is no longer expected. If it is claimed, `add` erases it first"
-                ),
-            )?;
-        } else {
+        } else if !is_only_expected {
             return self.refuse_unknown(name);
         }
         self.remove_marked()?;
@@ -300,15 +301,8 @@ impl Planner<'_> {
         if self.request.has_kit {
             self.update_gateways()?;
         }
-        // The record of this command has taken the server out of the earlier one.
-        self.clear_records(|record| {
-            (is_named(record) || record.joining.is_empty())
-                && self
-                    .initial()
-                    .unfinished()
-                    .iter()
-                    .any(|it| it.text == record.text && is_named(it))
-        })?;
+        self.give_up_records(server)?;
+        self.clear_records(|_| false)?;
         self.require_appliances()
     }
 }

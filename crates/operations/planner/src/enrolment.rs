@@ -71,11 +71,11 @@ impl Planner<'_> {
         for hsm in description.hsms.iter_mut().filter(|hsm| hsm.hsm_id == *hsm_id) {
             self.update_entry(hsm, enrolment, address)?;
         }
-        if claimed.is_some() {
+        if claimed.is_some() && enrolment.replaces.is_none() {
             return self.save(description);
         }
         self.save_with_record(description, enrolment.record)?;
-        self.claim_server(target)
+        if claimed.is_some() { Ok(()) } else { self.claim_server(target) }
     }
 
     fn check_place(

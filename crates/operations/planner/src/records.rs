@@ -24,12 +24,42 @@ pub fn insert(ownership: &mut Ownership, record: &UnfinishedCommand) {
             || leaver(old).is_some_and(|it| Some(it) == leaver(record))
     };
     ownership.unfinished.retain(|old| !is_superseded(old));
-    // Otherwise `status` would ask for the leaver to be added again.
-    for old in ownership.unfinished.iter_mut().filter(|old| old.kind() == CommandKind::Members) {
-        old.joining.retain(|server| Some(&server.hsm_id) != leaver(record).as_ref());
+    // A successor takes only one server's place.
+    let successor = record.joining.first().filter(|_| record.leaving.is_some());
+    for server in record.leaving.iter().chain(successor) {
+        let earlier = ownership.unfinished.iter();
+        ownership.unfinished = earlier.filter_map(|old| without_server(old, server)).collect();
     }
     ownership.unfinished.push(record.clone());
     ownership.unfinished.drain(..ownership.unfinished.len().saturating_sub(RECORDS_MAX));
+}
+
+/// What remains of an earlier command once a later one removes or uses `server`. `add` goes on with its other servers.
+/// A `replace` by that server ends: it would add the server again, or shrink the cluster.
+fn without_server(record: &UnfinishedCommand, server: &PlannedServer) -> Option<UnfinishedCommand> {
+    let is_removed = |it: &&PlannedServer| {
+        it.name == server.name || (it.hsm_id == server.hsm_id && !it.hsm_id.is_empty())
+    };
+    let removed = record.joining.iter().find(is_removed);
+    let Some(removed) = removed.filter(|_| record.kind() == CommandKind::Members) else {
+        return Some(record.clone());
+    };
+    if record.joining.len() == 1 {
+        return removal_of_distrusted(record);
+    }
+    let joining = record.joining.iter().filter(|it| *it != removed).cloned().collect();
+    let locations = record.text.split(' ').skip(1);
+    let text = locations
+        .filter(|it| !is_named(removed, it.trim_matches('\'')))
+        .fold("add".to_owned(), |text, it| format!("{text} {it}"));
+    Some(UnfinishedCommand { text, joining, ..record.clone() })
+}
+
+/// A distrusted server must leave even if its replacement is given up.
+fn removal_of_distrusted(record: &UnfinishedCommand) -> Option<UnfinishedCommand> {
+    let old = record.leaving.as_ref().filter(|_| record.distrusted)?;
+    let text = format!("leave {} --force", old.hsm_id);
+    Some(UnfinishedCommand { text, joining: Vec::new(), ..record.clone() })
 }
 
 /// Carries out [`Step::ClearUnfinished`].
@@ -184,6 +214,20 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
+    /// Ends the commands from before this one that add the server with this name or HSM.
+    pub(crate) fn give_up_records(&self, id_or_name: &str) -> Need {
+        let is_given_up = |it: &&UnfinishedCommand| {
+            self.request.has_kit && adds(it, id_or_name) && self.initial().unfinished().contains(it)
+        };
+        for record in self.state.unfinished().iter().filter(is_given_up) {
+            self.once(match removal_of_distrusted(record) {
+                Some(removal) => Step::RecordUnfinished(removal.into()),
+                None => Step::ClearUnfinished(vec![record.text.clone()]),
+            })?;
+        }
+        Ok(())
+    }
+
     /// After a refusal: deletes this command's record, if the command has left nothing to finish.
     pub(crate) fn withdraw_record(&self) -> Need {
         let description = self.description();
@@ -196,7 +240,11 @@ impl<'a> Planner<'a> {
                     .all(|it| description.hsm(&it.hsm_id).is_ok_and(|hsm| hsm.leaving.is_none()))
         };
         let is_own = |record: &UnfinishedCommand| {
-            self.initial().unfinished().iter().all(|earlier| earlier.text != record.text)
+            let continues = |earlier: &UnfinishedCommand| {
+                earlier.text == record.text
+                    || (earlier.distrusted && earlier.leaving == record.leaving)
+            };
+            !self.initial().unfinished().iter().any(continues)
                 && self
                     .history
                     .has_tried(|step| matches!(step, Step::RecordUnfinished(it) if **it == *record))

@@ -7,6 +7,8 @@ use strongroom_description::{ClusterDescription, ServerLocation};
 use crate::dry_run::predict;
 use crate::*;
 
+mod unfinished;
+
 /// Servers, and a command that is killed after so many steps.
 struct Model {
     state: Observation,
@@ -73,7 +75,7 @@ fn rotate() -> Command {
 }
 
 impl Model {
-    /// Four empty servers, `a` to `d`.
+    /// Five empty servers, `a` to `e`.
     fn empty() -> Self {
         let server = |(location, host): (ServerLocation, u8)| ObservedServer {
             state: ServerState::Empty {
@@ -88,7 +90,7 @@ impl Model {
                 description: ClusterDescription::new("cluster-test", false),
                 ..DirectoryState::default()
             },
-            servers: locations("a b c d").into_iter().zip(1..).map(server).collect(),
+            servers: locations("a b c d e").into_iter().zip(1..).map(server).collect(),
             ..Observation::default()
         };
         Self {
