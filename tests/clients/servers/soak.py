@@ -6,6 +6,7 @@ STRONGROOM_SOAK_SECONDS sets it through xtask. A run of 30 minutes takes at most
 """
 
 import collections
+import contextlib
 import itertools
 import json
 import multiprocessing
@@ -149,11 +150,14 @@ def run(program, counts):
 
 
 def server_processes():
-    """Each supervisor and its children, by name."""
+    """Each supervisor, HSM and gateway, by name. A supervisor's other children are short checks of its seal."""
     found = {}
     for number, server in enumerate(servers, 1):
-        for process in [server.process.pid, *server.children()]:
-            found[f"{Path(f'/proc/{process}/cmdline').read_text().split(chr(0))[1]} {number}"] = process
+        found[f"server {number}"] = server.process.pid
+        for child in server.children():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                for name in {"hsm", "kms", "kmip"}.intersection(Path(f"/proc/{child}/cmdline").read_text().split("\0")[1:2]):
+                    found[f"{name} {number}"] = child
     return found
 
 
@@ -175,7 +179,8 @@ def disk_bytes():
 def assert_no_failure():
     failures = [file.read_text() for file in Path().glob("*.failure")]
     assert not failures and not any(worker.exitcode for _, _, worker in workers), "\n".join(failures)
-    assert server_processes() == watched, "a process was restarted"
+    running = server_processes()
+    assert running == watched and all(server.process.poll() is None for server in servers), f"{watched} became {running}"
     assert not any(server.metric("strongroom_server_task_failing") for server in servers), status("prod")["warnings"]
 
 
