@@ -239,13 +239,14 @@ for name, count in [*calls.items(), ("all", calls.total())]:
     print(f"{name:16}{count:12,} calls {count / elapsed:10,.0f}/s")
 
 # Caches fill in the first third. Medians leave out password hashes and backups, which take memory for a moment.
+# A leak shows in both halves of the remaining time. One step does not: each arena of glibc's keeps the most that it has held.
 grown = []
-print("MiB in memory    at the start  after a third  at the end")
+print("MiB in memory    at the start  after a third  in between  at the end")
 for name, samples in sorted(memory.items()):
     sixth = len(samples) // 6
-    warm, end = statistics.median(samples[2 * sixth:3 * sixth]), statistics.median(samples[-sixth:])
-    print(f"{name:16}{samples[0]:13.1f}{warm:15.1f}{end:12.1f}")
-    if end > warm * 1.1 + 4:
+    warm, middle, end = (statistics.median(samples[int(at * sixth):int((at + 1) * sixth)]) for at in [2, 3.5, 5])
+    print(f"{name:16}{samples[0]:13.1f}{warm:15.1f}{middle:12.1f}{end:12.1f}")
+    if min(middle - warm, end - middle) > warm * 0.05 + 2:
         grown.append(name)
 
 uses = sum(counts[1] for _, counts, _ in workers)
