@@ -122,7 +122,9 @@ impl Planner<'_> {
             self.initial().description().hsm(hsm_id).ok().and_then(|hsm| hsm.server.as_ref());
         let Some(server) = server.filter(|it| it.has_joined) else { return Ok(()) };
         let is_successor = match self.record_of_leaving(&old.hsm_id) {
-            Some(record) => record.joining.iter().any(|it| it.name == new.name),
+            Some(record) => {
+                record.joining.iter().any(|it| it.name == new.name || it.hsm_id == *hsm_id)
+            }
             None => old.leaving.is_some(),
         };
         if is_successor || server.replaces.as_ref() == Some(&old.hsm_id) {

@@ -135,6 +135,18 @@ fn member_does_not_become_the_successor_of_a_marked_server() {
 }
 
 #[test]
+fn successor_is_known_under_another_name() {
+    let mut model = Model::half_replaced();
+    for name in ["a", "b", "c", "d"] {
+        let record = &mut model.report(name).status.ownership.as_mut().unwrap().unfinished[0];
+        "former".clone_into(&mut record.joining[0].name);
+    }
+    // Only the first directory knows which server a new one replaces.
+    model.state.directory.description.hsms[3].server.as_mut().unwrap().replaces = None;
+    assert_eq!((model.run(replace("a", "d")), model.members().as_str()), (None, "b c d"));
+}
+
+#[test]
 fn ended_replacement_of_0_5_0_is_not_printed() {
     let mut model = Model::half_replaced();
     for name in ["a", "b", "c", "d"] {
