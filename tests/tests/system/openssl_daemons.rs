@@ -127,9 +127,15 @@ fn postfix(site: &Site) {
     let own = format!(
         "queue_directory = {shown}/queue\ndata_directory = {shown}/data\nmaillog_file = /dev/stdout\n"
     );
+    // Each process warns of a setting that is there twice. So does `postlogd`, to its own socket, and it blocks
+    // for ever if the others have filled that.
+    let replaced = ["-X", "smtpd_tls_cert_file", "smtpd_tls_key_file"];
+    program("postconf").arg("-c").arg(&folder).args(replaced).ok();
     let main = fs::read_to_string(folder.join("main.cf")).expect("Debian's configuration");
     let main = format!("{main}\n{own}{}", lines(site, "postfix"));
     fs::write(folder.join("main.cf"), main).expect("ours");
+    let warnings = program("postconf").arg("-c").arg(&folder).arg("-n").output().stderr;
+    assert_eq!(String::from_utf8_lossy(&warnings), "");
     let before = logins(&site.region);
     let postfix = site.server("postfix").arg("-c").arg(&folder).arg("start-fg");
     let _end = Postfix(folder);
