@@ -20,6 +20,9 @@ use crate::run::{Result, root};
 /// xtask's hidden command for [`supervise`].
 pub(crate) const COMMAND: &str = "supervise";
 
+/// Begins the last line of a command's log, if it was killed while it had children. They show what it waited for.
+pub(crate) const CHILDREN: &str = "its children were: ";
+
 /// The unit of the times in `/proc/PID/stat` (`USER_HZ`), on all architectures that we support.
 const TICKS_PER_SECOND: f64 = 100.0;
 
@@ -82,6 +85,7 @@ pub(crate) fn supervise(arguments: &[String]) -> Result {
         .stdout(io::stderr())
         .spawn()
         .map_err(|e| format!("{program}: {e}"))?;
+    let id = child.id();
 
     let (events, received) = mpsc::channel();
     let parent_gone = events.clone();
@@ -102,12 +106,17 @@ pub(crate) fn supervise(arguments: &[String]) -> Result {
         }
     });
     let status = received.recv_timeout(timeout).ok().flatten();
+    let running = if status.is_none() { children(id) } else { Vec::new() };
+    let names: Vec<String> = running.into_iter().filter_map(name).collect();
     // The children of each killed process become ours.
     while !reaper.is_finished() {
         std::thread::sleep(Duration::from_millis(1));
-        for process in children() {
+        for process in children(std::process::id()) {
             let _ = kill_process(process, Signal::KILL);
         }
+    }
+    if !names.is_empty() {
+        let _ = writeln!(io::stderr(), "\n{CHILDREN}{}", names.join(", "));
     }
     let fields = stat_fields("self");
     // proc_pid_stat(5): cutime and cstime.
@@ -118,12 +127,18 @@ pub(crate) fn supervise(arguments: &[String]) -> Result {
     Ok(())
 }
 
-fn children() -> Vec<Pid> {
-    let own = std::process::id().to_string();
+fn children(parent: u32) -> Vec<Pid> {
+    let parent = parent.to_string();
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let processes = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-    let is_child = |process: &i32| stat_fields(&process.to_string()).get(1) == Some(&own);
+    let is_child = |process: &i32| stat_fields(&process.to_string()).get(1) == Some(&parent);
     processes.filter(is_child).filter_map(Pid::from_raw).collect()
+}
+
+/// Without its arguments, which may hold a PIN.
+fn name(process: Pid) -> Option<String> {
+    let name = fs::read_to_string(format!("/proc/{}/comm", process.as_raw_nonzero())).ok()?;
+    Some(name.trim_end().to_owned())
 }
 
 /// The fields of `/proc/PROCESS/stat` after the name, which may contain blanks: state, parent, and so on.

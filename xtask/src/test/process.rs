@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::ExitStatus;
 
 use crate::run::last_lines;
+use crate::supervisor::CHILDREN;
 
 /// A test that can't run prints a line with this prefix and its reason, then returns.
 const SKIPPED: &str = "SKIPPED: ";
@@ -30,6 +31,8 @@ pub(super) fn results(
     let has_report = output.lines().any(|line| line.starts_with("test result: "));
     let last_started = tests.iter().rfind(|test| output.contains(&format!("test {test} ... ")));
     let last_started = last_started.map_or("its start-up", String::as_str);
+    let children = output.lines().last().filter(|line| line.starts_with(CHILDREN));
+    let children = children.map(|line| format!("; {line}")).unwrap_or_default();
     let successes = listed_successes(output);
     let result = |test: &String| {
         if successes.contains(test.as_str()) {
@@ -38,14 +41,16 @@ pub(super) fn results(
             TestResult::Failed("it failed".to_owned())
         } else {
             // Only the report shows which tests were skipped, so none counts as passed without it.
-            TestResult::Failed(format!("the program {ending} before its report, in {last_started}"))
+            TestResult::Failed(format!(
+                "the program {ending} before its report, in {last_started}{children}"
+            ))
         }
     };
     let mut results: Vec<TestResult> = tests.iter().map(result).collect();
     let has_failure = results.iter().any(|result| matches!(result, TestResult::Failed(_)));
     let succeeded = status.is_some_and(|status| status.success());
     if let Some(last) = results.last_mut().filter(|_| !succeeded && !has_failure) {
-        *last = TestResult::Failed(format!("the program {ending} after its last test"));
+        *last = TestResult::Failed(format!("the program {ending} after its last test{children}"));
     }
     results
 }

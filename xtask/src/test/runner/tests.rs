@@ -75,6 +75,14 @@ fn a_crash_or_a_hang_at_exit_fails_the_run() {
 }
 
 #[test]
+fn time_limit_failure_names_the_running_children() {
+    let fixture = Fixture::new("children");
+    let runner = TestRunner { timeout: Duration::from_secs(5), ..fixture.runner(ORDINARY) };
+    let summary = fixture.run_with(&runner, &["waits_for_a_child"]);
+    assert_failed(&summary, "waits_for_a_child", "in waits_for_a_child; its children were: sleep");
+}
+
+#[test]
 fn a_program_that_exits_early_with_success_fails_the_run() {
     let summary = Fixture::new("early").run(ORDINARY, &["exits_early", "passes"]);
     assert_failed(&summary, "passes", "before its report, in exits_early");
