@@ -1,6 +1,7 @@
 """Servers on loopback addresses, and their owner's commands. Each script works in $WORK_DIR, and stops what it starts."""
 
 import atexit
+import contextlib
 import itertools
 import json
 import os
@@ -167,6 +168,17 @@ class Server:
         except (FileNotFoundError, ProcessLookupError):
             # A thread has just ended, and passed its children to another.
             return self.children()
+
+    def child(self, command):
+        """The id of the process that runs `strongroom COMMAND` for it, or None."""
+        found = []
+        for child in self.children():
+            # A check of the seal may have ended by now.
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                if Path(f"/proc/{child}/cmdline").read_text().split("\0")[1:2] == [command]:
+                    found.append(child)
+        assert len(found) <= 1, found
+        return found[0] if found else None
 
     def kill(self):
         """The machine loses its power."""

@@ -47,11 +47,6 @@ def assert_reported(directory, words):
     assert re.search(f"^FAIL  services: .*{words}", refused("services fails", "doctor", "--dir", directory), re.M)
 
 
-def child(server, command):
-    [found] = [it for it in server.children() if Path(f"/proc/{it}/cmdline").read_bytes().split(b"\0")[1:2] == [command.encode()]]
-    return found
-
-
 def remove_keys(server, users):
     [hsm] = [it["hsm-id"] for it in status("prod")["hsms"] if it["server"] == str(server)]
     for binding in cli("prod", ADMIN_PIN, "user", "binding", "list")["bindings"]:
@@ -86,9 +81,9 @@ assert_reported("prod", f"the server {first}: its KMIP gateway does not start")
 assert first.metric("strongroom_gateway_up") == 0
 wait_for("/ready is about the HSM alone", lambda: first.get("/ready")[0] == 200)
 lock_out("prod", ["admin"], "admin")
-running = child(second, "kms")
+running = second.child("kms")
 run_cures("prod", "unlock", "renew")
-assert child(second, "kms") == running and all(it.metric("strongroom_gateway_up") == 2 for it in servers)
+assert running and second.child("kms") == running and all(it.metric("strongroom_gateway_up") == 2 for it in servers)
 
 # An admin has taken the user away: another password, and no key. The gateway runs, and can use no key.
 remove_keys(third, ["kms_gateway"])
@@ -110,7 +105,7 @@ with subprocess.Popen([STRONGROOM, "upgrade", "--dir", "prod"], stdout=subproces
 run_cures("prod", "renew")
 
 if IS_FULL:
-    os.kill(child(second, "kmip"), signal.SIGSTOP)
+    os.kill(second.child("kmip"), signal.SIGSTOP)
     assert_reported("prod", f"the server {second}: its KMIP gateway does not answer")
     run_cures("prod", "renew")
 

@@ -4,7 +4,6 @@ import json
 import os
 import signal
 import stat
-from pathlib import Path
 
 from harness import attempt, case, finish, strongroom, wait_for
 from harness.servers import INIT, STRONGROOM, Server
@@ -38,8 +37,7 @@ with case("setup_choices"):
 # A release does not report crashes.
 if PROGRAM == STRONGROOM:
     with case("restarted_gateway_is_no_outage"):
-        gateway, = (it for it in a.children() if b"\0kms\0" in Path(f"/proc/{it}/cmdline").read_bytes())
-        os.kill(gateway, signal.SIGABRT)
+        os.kill(a.child("kms"), signal.SIGABRT)
         expect("hsm-panic")
         wait_for("the cluster is ready", lambda: attempt("status", "--ready", *DIR).returncode == 0, seconds=30)
 

@@ -6,7 +6,6 @@ STRONGROOM_SOAK_SECONDS sets it through xtask. A run of 30 minutes takes at most
 """
 
 import collections
-import contextlib
 import itertools
 import json
 import multiprocessing
@@ -154,10 +153,7 @@ def server_processes():
     found = {}
     for number, server in enumerate(servers, 1):
         found[f"server {number}"] = server.process.pid
-        for child in server.children():
-            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-                for name in {"hsm", "kms", "kmip"}.intersection(Path(f"/proc/{child}/cmdline").read_text().split("\0")[1:2]):
-                    found[f"{name} {number}"] = child
+        found |= {f"{name} {number}": child for name in ("hsm", "kms", "kmip") if (child := server.child(name))}
     return found
 
 
