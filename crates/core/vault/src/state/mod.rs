@@ -248,15 +248,6 @@ impl State {
         self.objects.looks(&[], after).filter_map(object_of)
     }
 
-    /// The same of one CKA_CLASS.
-    pub fn objects_of_class_after(
-        &self,
-        class: u64,
-        after: Handle,
-    ) -> impl Iterator<Item = &Object> {
-        self.objects.looks(&[Attribute::number(CKA_CLASS, class)], after).filter_map(object_of)
-    }
-
     /// The token objects above `after` that `who` may see and that match all of `template`, by rising handle. If the
     /// second part is true, something in the template (CKA_MODULUS, …) is only in the object's sealed body, and the
     /// caller has to compare that itself.
@@ -425,7 +416,7 @@ mod tests {
 
     use super::*;
     use crate::testing::{TestVault, aes};
-    use crate::{Actor, ObjectMetadata};
+    use crate::{Actor, AttributeFlags, ObjectMetadata};
 
     fn filled() -> (TestVault, Actor, Vec<Handle>) {
         let mut vault = TestVault::cloudhsm();
@@ -523,5 +514,34 @@ mod tests {
         let found: Vec<_> = vault.state.find(&who, &template, Handle(0)).collect();
         assert!(found.iter().all(|(_, body)| *body));
         assert_eq!(found.len(), 1);
+    }
+
+    #[test]
+    fn only_private_objects_of_a_token_are_unnamed_in_the_audit_log() {
+        let (token, ..) = TestVault::token();
+        let (cluster, _, handles) = filled();
+        let mut object = cluster.state.object(handles[0]).expect("a key").clone();
+        for (flags, named_on_token) in
+            [(AttributeFlags::PRIVATE, false), (AttributeFlags::TOKEN, true)]
+        {
+            object.meta.flags = flags;
+            assert_eq!(token.state.shows_names_of(&object), named_on_token);
+            assert!(cluster.state.shows_names_of(&object));
+        }
+    }
+
+    #[test]
+    fn masking_domain_and_label_are_those_of_the_commands() {
+        assert_eq!(TestVault::new().state.masking_domain(), [0; 16]);
+        let (vault, ..) = TestVault::token();
+        assert_eq!(vault.state.masking_domain(), [7; 16]);
+        assert_eq!(vault.state.token_label(), [b' '; 32]);
+    }
+
+    #[test]
+    fn debug_output_has_counts_and_no_labels() {
+        let (vault, ..) = filled();
+        let output = format!("{:?}", vault.state);
+        assert!(output.contains("objects: 20") && !output.contains("key0"), "{output}");
     }
 }

@@ -252,6 +252,10 @@ mod tests {
     const ONE: ClientId = ClientId([1; 16]);
     const TWO: ClientId = ClientId([2; 16]);
 
+    fn client(number: usize) -> ClientId {
+        ClientId((number as u128).to_be_bytes())
+    }
+
     #[test]
     fn a_retry_gets_the_first_reply_and_makes_nothing() {
         let mut vault = TestVault::cloudhsm();
@@ -372,6 +376,65 @@ mod tests {
         assert!(first.is_ok());
         assert_eq!(vault.apply_as(ONE, 9, 9, Actor::Anonymous, command), first);
         vault.check();
+    }
+
+    #[test]
+    fn clock_set_back_protects_only_the_newer_half_of_a_full_cache() {
+        let mut cache = ReplyCache::default();
+        for number in 0..REMEMBERED_CLIENTS_MAX {
+            let now = (LogIndex(number as u64 + 1), 9000);
+            cache.remember(client(number), 1, 1, Ok(Outcome::Done), now);
+        }
+        assert!(cache.set_time_back(9000).is_empty());
+        assert_eq!(cache.set_time_back(500).len(), REMEMBERED_CLIENTS_MAX);
+        for number in 0..REMEMBERED_CLIENTS_MAX {
+            let expected = if number < REMEMBERED_CLIENTS_MAX / 2 { 0 } else { 500 };
+            assert_eq!(cache.record(client(number)).expect("a client").used_ms, expected);
+        }
+    }
+
+    #[test]
+    fn damaged_records_are_inconsistent() {
+        for (case, clients, floor, replies, consistent) in [
+            ("at the limits", REMEMBERED_CLIENTS_MAX, 0, REMEMBERED_REPLIES_MAX, true),
+            ("too many clients", REMEMBERED_CLIENTS_MAX + 1, 0, 0, false),
+            ("too many replies", 1, 0, REMEMBERED_REPLIES_MAX + 1, false),
+            ("a reply without a client", 0, 0, 1, false),
+            ("a reply below the floor", 1, 1, 1, false),
+        ] {
+            let mut cache = ReplyCache::default();
+            for number in 0..clients {
+                cache.load_client(client(number), ClientRecord { floor, ..Default::default() });
+            }
+            for sequence in 0..replies {
+                cache.load_reply(client(0), sequence as u64, Ok(Outcome::Done));
+            }
+            assert_eq!(cache.is_consistent(), consistent, "{case}");
+        }
+    }
+
+    #[test]
+    fn many_gaps_are_bounded_and_no_request_runs_twice() {
+        let mut cache = ReplyCache::default();
+        let sequences = (1..=1000).map(|number| 2 * number);
+        for sequence in sequences.clone() {
+            cache.remember(ONE, sequence, 0, Ok(Outcome::Done), (LogIndex(sequence), 0));
+            assert!(cache.record(ONE).expect("a client").forgotten.len() <= FORGOTTEN_RANGES_MAX);
+        }
+        for sequence in sequences {
+            assert!(!matches!(cache.seen(ONE, sequence), RequestStatus::Never), "{sequence}");
+        }
+    }
+
+    #[test]
+    fn run_at_the_floor_raises_it_unless_it_would_overflow() {
+        for (last, floor, runs) in [(9, 10, 0), (u64::MAX, 5, 1)] {
+            let record =
+                ClientRecord { floor: 5, forgotten: vec![(5, last)], ..Default::default() };
+            let mut client = ClientReplies { record, ..Default::default() };
+            client.trim();
+            assert_eq!((client.record.floor, client.record.forgotten.len()), (floor, runs));
+        }
     }
 
     proptest! {
