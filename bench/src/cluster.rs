@@ -15,7 +15,7 @@ use strongroom_tests::{Load, Network, Region, Report, kill_hard, logged_in, prog
 
 use crate::Work;
 use crate::module::LoggedIn;
-use crate::report::{budget, me, median};
+use crate::report::{Part, budget, me, median};
 
 const ROUNDS: usize = 3;
 const MILLISECONDS: u64 = 2000;
@@ -37,10 +37,8 @@ const KEYS: usize = 100_000;
 const HSMS_MAX: usize = 28;
 
 /// One part: what it measured, as JSON.
-type Part = fn() -> Result<Value, String>;
-
 /// The parts, by their names on the command line.
-const PARTS: [(&str, Part); 8] = [
+pub(crate) const PARTS: [(&str, Part); 8] = [
     ("cluster-pinned", pinned),
     ("cluster-scale", scale),
     ("cluster-durable-keys", durable_keys),
@@ -50,16 +48,6 @@ const PARTS: [(&str, Part); 8] = [
     ("cluster-join", join),
     ("cluster-28-hsms", many),
 ];
-
-/// Runs the selected parts and returns their results as JSON.
-///
-/// # Errors
-/// If a part does not run.
-pub(crate) fn run(wanted: impl Fn(&str) -> bool) -> Result<Value, String> {
-    let parts = PARTS.iter().filter(|(name, _)| wanted(name));
-    let measured = parts.map(|(name, part)| Ok(((*name).to_owned(), part()?)));
-    Ok(Value::Object(measured.collect::<Result<_, String>>()?))
-}
 
 /// Pins HSM n to core n.
 fn pin(region: &Region) {

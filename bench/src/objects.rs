@@ -20,7 +20,7 @@ use strongroom_tests::{Called, Module, Region, attribute, bytes, plain, stop};
 use crate::Work;
 use crate::measure::summary;
 use crate::module::{LoggedIn, text};
-use crate::report::{budget, me};
+use crate::report::{Part, budget, me};
 
 /// As many as a cluster may have, less some room for what a test adds.
 const OBJECTS: u64 = 999_000;
@@ -37,20 +37,8 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_secs(600);
 const LISTED: u64 = 10_000;
 
 /// One part: what it measured, as JSON.
-type Part = fn() -> Result<Value, String>;
-
 /// The parts, by their names on the command line.
-const PARTS: [(&str, Part); 2] = [("objects", objects), ("listing", listing)];
-
-/// Runs the selected parts and returns their results as JSON.
-///
-/// # Errors
-/// If a part does not run.
-pub(crate) fn run(wanted: impl Fn(&str) -> bool) -> Result<Value, String> {
-    let parts = PARTS.iter().filter(|(name, _)| wanted(name));
-    let measured = parts.map(|(name, part)| Ok(((*name).to_owned(), part()?)));
-    Ok(Value::Object(measured.collect::<Result<_, String>>()?))
-}
+pub(crate) const PARTS: [(&str, Part); 2] = [("objects", objects), ("listing", listing)];
 
 /// The requested number of objects.
 fn count() -> Result<u64, String> {

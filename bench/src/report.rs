@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use strongroom_tests::release;
 
 use crate::sides::{Field, Side};
@@ -59,6 +59,28 @@ pub(crate) const ROWS: &[(Work, usize, &[Side])] = &[
     (Work::DeriveAndSign, 8, &[Side::Strongroom, Side::Local]),
 ];
 
+/// A benchmark that prints its results, and returns them as JSON.
+pub(crate) type Part = fn() -> Result<Value, String>;
+
+/// The parts beside those of [`cluster`] and [`objects`], by their names on the command line.
+const PARTS: [(&str, Part); 15] = [
+    ("mechanisms", mechanisms::run),
+    ("kms", crate::kms::run),
+    ("kmip", crate::kmip::run),
+    ("audit", audit::run),
+    ("backups", crate::backups::run),
+    ("jce", jce::run),
+    ("tls", tls::run),
+    ("programs", crate::programs::run),
+    ("tokens", crate::tokens::run),
+    ("contention", crate::contention::run),
+    ("neighbours", crate::neighbours::run),
+    ("wallet-memory", crate::wallets::memory_growth),
+    ("network", || Ok(json!(crate::network::run(&release())?))),
+    ("token-directory", crate::token_directory::run),
+    ("padding", crate::padding::run),
+];
+
 /// Medians of one row and side.
 #[derive(Clone, Copy)]
 struct Figure {
@@ -71,6 +93,7 @@ type Figures = BTreeMap<(&'static str, usize, &'static str), Figure>;
 
 /// Runs the rows whose name holds one of `names`, all if there is none.
 pub(crate) fn run(names: &[String]) -> Result<(), String> {
+    check_names(names)?;
     let wanted = |name: &str| names.is_empty() || names.iter().any(|n| name.contains(n.as_str()));
     println!("{}", machine());
     println!(
@@ -107,38 +130,38 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
         budget("on demand ≤ 0.3 s", median(&measured.on_demand), |s| s <= 0.3);
     }
     budgets(&figures);
-    let cluster = cluster::run(wanted)?;
-    let objects = objects::run(wanted)?;
-    let mechanisms = if wanted("mechanisms") { mechanisms::run()? } else { Value::Null };
-    let kms = if wanted("kms") { crate::kms::run()? } else { Value::Null };
-    let kmip = if wanted("kmip") { crate::kmip::run()? } else { Value::Null };
-    let audit = if wanted("audit") { audit::run()? } else { Value::Null };
-    let backups = if wanted("backups") { crate::backups::run()? } else { Value::Null };
-    let jce = if wanted("jce") { jce::run()? } else { Value::Null };
-    let tls = if wanted("tls") { tls::run()? } else { Value::Null };
-    let programs = if wanted("programs") { crate::programs::run()? } else { Value::Null };
-    let tokens = if wanted("tokens") { crate::tokens::run()? } else { Value::Null };
-    let contention = if wanted("contention") { crate::contention::run()? } else { Value::Null };
-    let neighbours = if wanted("neighbours") { crate::neighbours::run()? } else { Value::Null };
-    let wallet_memory =
-        if wanted("wallet-memory") { crate::wallets::memory_growth()? } else { Value::Null };
-    let network =
-        if wanted("network") { json!(crate::network::run(&release())?) } else { Value::Null };
-    let token_directory =
-        if wanted("token-directory") { crate::token_directory::run()? } else { Value::Null };
-    let padding = if wanted("padding") { crate::padding::run()? } else { Value::Null };
-    let path = release().join("bench.json");
-    let all = json!({
-        "backups": backups, "padding": padding,
-        "machine": machine(), "rounds": rounds, "start_seconds": starts, "cluster": cluster,
-        "kms": kms, "kmip": kmip,
-        "objects": objects, "mechanisms": mechanisms, "audit": audit, "jce": jce,
-        "tls": tls, "programs": programs, "contention": contention, "wallet_memory": wallet_memory,
-        "neighbours": neighbours, "tokens": tokens, "network": network, "token_directory": token_directory,
+    let run_wanted = |parts: &[(&str, Part)]| {
+        let parts = parts.iter().filter(|(name, _)| wanted(name));
+        parts
+            .map(|(name, part)| Ok(((*name).to_owned(), part()?)))
+            .collect::<Result<Map<_, _>, String>>()
+    };
+    let mut all = json!({
+        "machine": machine(), "rounds": rounds, "start_seconds": starts,
+        "cluster": run_wanted(&cluster::PARTS)?, "objects": run_wanted(&objects::PARTS)?,
     });
+    for (name, part) in PARTS {
+        all[name.replace('-', "_")] = if wanted(name) { part()? } else { Value::Null };
+    }
+    let path = release().join("bench.json");
     std::fs::write(&path, format!("{all:#}\n")).map_err(|e| format!("{}: {e}", path.display()))?;
     println!("\nevery round: {}", path.display());
     Ok(())
+}
+
+/// Refuses a word that selects nothing, such as a mistyped option.
+fn check_names(names: &[String]) -> Result<(), String> {
+    let parts = cluster::PARTS.iter().chain(&objects::PARTS).chain(&PARTS).map(|(name, _)| *name);
+    let known: Vec<_> =
+        Work::ALL.map(Work::name).into_iter().chain(["start"]).chain(parts).collect();
+    match names.iter().find(|name| !known.iter().any(|it| it.contains(name.as_str()))) {
+        Some(name) => Err(format!(
+            "no benchmark has {name} in its name. They are {}; console and lambda run only alone. \
+             To compare with a release, give --against VERSION",
+            known.join(", ")
+        )),
+        None => Ok(()),
+    }
 }
 
 fn measure_row(
@@ -248,4 +271,21 @@ pub(crate) fn machine() -> String {
         "{name} (family {family}, model {model}), {cores} cores, Linux {}",
         read("/proc/sys/kernel/osrelease").trim()
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn word_that_selects_nothing_is_refused() {
+        assert_eq!(
+            check_names(&["aes-gcm", "cluster", "listing", "start"].map(str::to_owned)),
+            Ok(())
+        );
+        for word in ["--against=0.5.0", "--agianst", "console"] {
+            let refusal = run(&["kms", word].map(str::to_owned)).unwrap_err();
+            assert!(refusal.contains(word) && refusal.contains("cluster-scale"), "{refusal}");
+        }
+    }
 }

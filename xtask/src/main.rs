@@ -70,9 +70,11 @@ cargo xtask COMMAND
   verify --oldest-rust
                      check the product with the Rust of dist --all, which micromamba fetches into target/
   fix                fix the findings of verify that a tool can fix
-  bench [NAME]       ratios against the raw library and peers of the same run; writes JSON
-  bench --against VERSION [--rounds N] [NAME]
-                     ratios against a release, in paired rounds; fails if a row is surely slower, or the mean of all is
+  bench [NAME…]      ratios against the raw library and peers of the same run; writes JSON. NAME runs the
+                     benchmarks whose names contain it
+  bench --against VERSION|FOLDER [--rounds N] [NAME…]
+                     ratios against a release, in paired rounds; fails if a row is surely slower, or the mean of all is.
+                     FOLDER has another build; a relative one starts at the repository's root
   bench console      the console's answer times with 28 HSMs and 1,000 backups
   bench lambda       the layer's first signature after a start and after a pause; needs root
   fuzz [--seconds N] [--blind | --keep] [TARGET…]
@@ -99,7 +101,24 @@ fn main() -> ExitCode {
     // `strongroom up` has a help text of its own, and a supervised command may have one.
     let passes_it_on = ["up", supervisor::COMMAND].contains(&command);
     let command = if asks_for_help && !passes_it_on { "help" } else { command };
-    let result = match command {
+    match dispatch(command, rest) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(message) => {
+            // An empty message means that the error is already printed.
+            if !message.is_empty() {
+                eprintln!("xtask: {message}");
+            }
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn dispatch(command: &str, rest: &[String]) -> run::Result {
+    if command != supervisor::COMMAND {
+        let program = std::env::current_exe().map_err(|e| format!("this program's path: {e}"))?;
+        run::check_target_folder(&program)?;
+    }
+    match command {
         "up" => suites::up(rest),
         "build" => build::build(rest),
         "book" => book::book(rest),
@@ -120,15 +139,5 @@ fn main() -> ExitCode {
             Ok(())
         }
         other => Err(format!("there is no command {other:?}\n\n{HELP}")),
-    };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(message) => {
-            // An empty message means that the error is already printed.
-            if !message.is_empty() {
-                eprintln!("xtask: {message}");
-            }
-            ExitCode::FAILURE
-        }
     }
 }

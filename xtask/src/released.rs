@@ -102,7 +102,7 @@ fn provided(version: &str) -> Result<Option<PathBuf>> {
 /// only a `bin` whose program runs and is complete gets the name.
 fn keep(kept: &Path, version: &str, fill: impl FnOnce(&Path) -> Result) -> Result<PathBuf> {
     let programs = make(kept)?.join(version);
-    let is_complete = || missing_file(&programs).is_none();
+    let is_complete = || missing_file(&programs, version).is_none();
     if is_complete() {
         return Ok(programs);
     }
@@ -132,7 +132,7 @@ fn check(bin: &Path, version: &str) -> Result {
     let output = Command::new(bin.join("strongroom")).arg("--version").output();
     let output =
         output.map_or_else(|e| e.to_string(), |it| String::from_utf8_lossy(&it.stdout).into());
-    let problem = match missing_file(bin) {
+    let problem = match missing_file(bin, version) {
         Some(name) => format!("{name} is missing"),
         None if output.split_whitespace().nth(1) == Some(reported) => return Ok(()),
         None => format!("`strongroom --version` gives \"{}\"", output.trim()),
@@ -140,8 +140,12 @@ fn check(bin: &Path, version: &str) -> Result {
     Err(format!("these are not the programs of {version}: {problem}"))
 }
 
-fn missing_file(bin: &Path) -> Option<&'static str> {
-    ["strongroom", MODULE, PROVIDER].into_iter().find(|name| !bin.join(name).is_file())
+fn missing_file(bin: &Path, version: &str) -> Option<&'static str> {
+    let drop_in = (!["0.1.0", "0.2.0"].contains(&version)).then_some(SOFTHSM2_MODULE);
+    ["strongroom", MODULE, PROVIDER]
+        .into_iter()
+        .chain(drop_in)
+        .find(|name| !bin.join(name).is_file())
 }
 
 fn copy_or_unpack(source: &Path, work: &Path) -> Result {
@@ -194,8 +198,9 @@ mod tests {
     fn fill_with(version: &str) -> impl FnOnce(&Path) -> Result {
         move |work| {
             let bin = make(&work.join("bin"))?;
-            write(&bin.join(MODULE), "")?;
-            write(&bin.join(PROVIDER), "")?;
+            for name in [MODULE, PROVIDER, SOFTHSM2_MODULE] {
+                write(&bin.join(name), "")?;
+            }
             write(&bin.join("strongroom"), &format!("#!/bin/sh\necho strongroom {version}\n"))?;
             fs::set_permissions(bin.join("strongroom"), fs::Permissions::from_mode(0o700))
                 .map_err(at(&bin))
@@ -215,9 +220,11 @@ mod tests {
         assert!(programs.join("strongroom").is_file());
         assert_eq!(keep(&kept, "0.5.0", |_| panic!("filled twice")), Ok(programs.clone()));
 
-        fs::remove_file(programs.join(MODULE)).unwrap();
-        keep(&kept, "0.5.0", fill_with("0.5.0")).unwrap();
-        assert!(programs.join(MODULE).is_file());
+        for name in [MODULE, SOFTHSM2_MODULE] {
+            fs::remove_file(programs.join(name)).unwrap();
+            keep(&kept, "0.5.0", fill_with("0.5.0")).unwrap();
+            assert!(programs.join(name).is_file());
+        }
         clear(&kept).unwrap();
     }
 }

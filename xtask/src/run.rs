@@ -1,5 +1,6 @@
 //! Runs other programs, and prints each command and its duration, unless only failures are wanted.
 
+use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
@@ -29,6 +30,28 @@ pub(crate) fn root() -> PathBuf {
 /// The product's output folder: `target/release`.
 pub(crate) fn release() -> PathBuf {
     root().join("target/release")
+}
+
+/// Refuses a `program` that cargo built outside `target`. The commands would take older programs from there.
+pub(crate) fn check_target_folder(program: &Path) -> Result {
+    let folders = [root().join("target/debug"), release()];
+    if folders.iter().flat_map(|it| it.canonicalize()).any(|folder| program.starts_with(folder)) {
+        return Ok(());
+    }
+    Err(format!(
+        "cargo built {}, but the commands use the programs in target/: run `CARGO_TARGET_DIR={} cargo xtask`",
+        program.display(),
+        root().join("target").display()
+    ))
+}
+
+/// Refuses a second run of a command in this folder, until the file is dropped.
+pub(crate) fn lock(command: &str) -> Result<File> {
+    let path = root().join(format!("target/{command}.lock"));
+    let file = File::create(&path).map_err(at(&path))?;
+    file.try_lock()
+        .map_err(|e| format!("another {command} runs in this folder: wait for it ({e})"))?;
+    Ok(file)
 }
 
 /// The number of cores that this process may use.
@@ -186,4 +209,18 @@ fn shown(command: &Command) -> String {
     }
     args.extend(command.get_args().map(|a| a.to_string_lossy().into_owned()));
     args.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_target_folder_is_refused() {
+        let target = root().join("target").canonicalize().unwrap();
+        assert_eq!(check_target_folder(&target.join("debug/xtask")), Ok(()));
+        for program in [target.join("other/debug/xtask"), "/tmp/debug/xtask".into()] {
+            assert!(check_target_folder(&program).unwrap_err().contains("CARGO_TARGET_DIR="));
+        }
+    }
 }

@@ -14,16 +14,20 @@ mod status;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::fs::{self, File};
+use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use self::execution::ItemRunner;
 use self::items::{Item, Requirement};
-use self::record::{Entry, Record};
+use self::record::{Entry, ItemResult, Record};
 use self::revision::Change;
 use self::status::{CommitAge, Status};
-use crate::run::{Result, at, cores, root, set_verbose, stdout_of};
+use crate::run::{Result, cores, lock, set_verbose, stdout_of};
+
+/// The project's variables that leave a test as it is. Others may shorten it, or rewrite what it expects.
+const HARMLESS_VARIABLES: [&str; 3] =
+    ["STRONGROOM_ADVISORIES", "STRONGROOM_KEEP", "STRONGROOM_RELEASED"];
 
 #[derive(Default)]
 struct Options {
@@ -111,25 +115,35 @@ impl StatusResolver {
 pub(crate) fn release_check(arguments: &[String]) -> Result {
     let options = Options::parse(arguments)?;
     set_verbose(options.is_verbose);
-    let _lock = (!options.lists).then(lock).transpose()?;
+    // Two runs would overwrite each other's packages and results.
+    let _lock = (!options.lists).then(|| lock("release-check")).transpose()?;
     let items = items::all()?;
     let selected = select(&items, &options.names)?;
     let resolver = StatusResolver::new(options.since.clone())?;
     let mut record = record::read()?;
     record.retain(|name, _| items.iter().any(|item| item.name == *name));
-    if !options.lists {
-        run(&items, &selected, &options, &resolver, &mut record)?;
+    if options.lists {
+        return report(&selected, &options, &resolver, &record);
     }
-    report(&selected, &options, &resolver, &record)
+    check_variables(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()))?;
+    let unfinished = run(&items, &selected, &options, &resolver, &mut record)?;
+    let reported = report(&selected, &options, &resolver, &record);
+    // A named item may still have an earlier pass.
+    if !options.names.is_empty() && !unfinished.is_empty() {
+        return Err(format!("--minutes left too little time for {}", unfinished.join(", ")));
+    }
+    reported
 }
 
-/// Two runs would overwrite each other's packages and results.
-fn lock() -> Result<File> {
-    let path = root().join("target/release-check.lock");
-    let file = File::create(&path).map_err(at(&path))?;
-    file.try_lock()
-        .map_err(|e| format!("another release-check runs in this folder: wait for it ({e})"))?;
-    Ok(file)
+fn check_variables(mut names: impl Iterator<Item = String>) -> Result {
+    let changes_tests = |name: &String| {
+        (name.starts_with("STRONGROOM_") || name.starts_with("PROPTEST_"))
+            && !HARMLESS_VARIABLES.contains(&name.as_str())
+    };
+    match names.find(changes_tests) {
+        Some(name) => Err(format!("{name} may change what the items check: unset it")),
+        None => Ok(()),
+    }
 }
 
 /// An item's full name selects it alone. Any other word selects all items whose names contain it.
@@ -145,15 +159,27 @@ fn select<'a>(items: &'a [Item], names: &[String]) -> Result<Vec<&'a Item>> {
     Ok(items.iter().filter(is_selected).collect())
 }
 
-fn run(
+/// Runs the items that are due, and returns the names of those that the deadline left without a result.
+fn run<'a>(
     items: &[Item],
-    selected: &[&Item],
+    selected: &[&'a Item],
     options: &Options,
     resolver: &StatusResolver,
     record: &mut Record,
-) -> Result {
+) -> Result<Vec<&'a str>> {
     let mut due = selected.to_vec();
     let is_named = !options.names.is_empty();
+    // Such a result proves nothing, and would replace one that does.
+    let is_recorded = revision::is_plain(&resolver.commit);
+    if !is_recorded {
+        let files = revision::uncommitted()?;
+        if !is_named {
+            return Err(format!("commit or undo these changes, or no result counts:\n{files}"));
+        }
+        eprintln!("No result will be recorded, because of uncommitted changes:\n{files}");
+    }
+    let check_unchanged =
+        || if is_recorded { revision::check_unchanged(&resolver.commit) } else { Ok(()) };
     due.retain(|item| {
         resolver.unmet(item).is_none() && (is_named || resolver.status(record, item).is_due())
     });
@@ -161,28 +187,36 @@ fn run(
     due.sort_by_cached_key(|item| {
         (resolver.status(record, item), item.tests.is_none(), item.usage)
     });
+    let mut unfinished: Vec<_> = due.iter().map(|item| item.name.as_str()).collect();
     if due.is_empty() {
-        return Ok(());
+        return Ok(unfinished);
     }
     eprintln!("Items to run on {}: {}.", resolver.commit, due.len());
     let (before, machine) = (record.clone(), machine());
     let estimate =
         |item: &Item| Duration::from_secs(before.get(&item.name).map_or(0, |it| it.seconds));
     let item_runner = ItemRunner::prepare(&due, options.deadline)?;
+    check_unchanged()?;
     item_runner.check_coverage(items)?;
     item_runner.run_all(&due, estimate, |item, (result, note), duration| {
         let entry = Entry {
             result,
-            commit: revision::tested(&resolver.commit),
+            commit: resolver.commit.clone(),
             ended: stdout_of(Command::new("date").args(["-u", "+%F %R"]))?,
             seconds: duration.as_secs(),
             machine: machine.clone(),
             note,
         };
         eprintln!("{:6} s  {:11} {}", entry.seconds, result.name(), item.name);
+        unfinished.retain(|name| *name != item.name || result == ItemResult::Interrupted);
+        if !is_recorded {
+            return Ok(());
+        }
+        check_unchanged()?;
         record.insert(item.name.clone(), status::merge(resolver.entry(&before, item), entry));
         record::write(record)
-    })
+    })?;
+    Ok(unfinished)
 }
 
 /// Prints the items that have not passed, and the totals. A run only counts the stale ones.
@@ -232,6 +266,15 @@ fn machine() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn variables_that_change_tests_are_refused() {
+        let check = |name: &str| check_variables(["PATH", name].map(str::to_owned).into_iter());
+        assert_eq!(check("STRONGROOM_RELEASED"), Ok(()));
+        for name in ["STRONGROOM_SOAK_SECONDS", "STRONGROOM_BLESS", "PROPTEST_CASES"] {
+            assert!(check(name).unwrap_err().starts_with(name));
+        }
+    }
 
     #[test]
     fn full_name_selects_one_item() {

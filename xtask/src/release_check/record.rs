@@ -14,7 +14,7 @@ const HEADER: &str = "\
 # Release check
 
 `cargo xtask release-check` writes this page: the latest result of each check beyond the gate. An item that is missing has never run.
-`cargo xtask release-check --list` shows those, and the ones whose commit is out of date. A `+` marks a commit that had uncommitted changes.
+`cargo xtask release-check --list` shows those, and the ones whose commit is out of date.
 [CONTRIBUTING](../CONTRIBUTING.md#the-release-check) explains the items.
 
 | item | result | commit | ended (UTC) | seconds | machine | note |

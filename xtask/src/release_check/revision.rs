@@ -30,20 +30,28 @@ fn without_record(arguments: &[&str]) -> Result<String> {
 /// The checked-out commit, as the record names it.
 pub(super) fn current() -> Result<String> {
     let mut commit = git(&["rev-parse", "--short=8", "HEAD"])?;
-    if !without_record(&["status", "--porcelain"])?.is_empty() {
+    if !uncommitted()?.is_empty() {
         commit.push(MODIFIED);
     }
     Ok(commit)
 }
 
-/// The commit for a result: `at_start`, marked as modified if the code has changed since.
-pub(super) fn tested(at_start: &str) -> String {
-    if at_start.ends_with(MODIFIED)
-        || current().is_ok_and(|now| change(at_start, &now) == Change::Nothing)
-    {
-        return at_start.to_owned();
+/// The uncommitted changes, a line for each file.
+pub(super) fn uncommitted() -> Result<String> {
+    // The user's configuration may hide untracked files.
+    without_record(&["status", "--porcelain", "--untracked-files=normal"])
+}
+
+/// Fails if the checked-out code is no longer that of `commit`.
+pub(super) fn check_unchanged(commit: &str) -> Result {
+    if change(commit, &current()?) == Change::Nothing {
+        return Ok(());
     }
-    format!("{at_start}{MODIFIED}")
+    Err(format!(
+        "the files have changed since the run began on {commit}, so further results would not count: \
+         commit or undo the change, and run again\n{}",
+        uncommitted()?
+    ))
 }
 
 /// What is not known counts as a change of the code.
@@ -96,7 +104,7 @@ pub(super) fn resolve(name: &str) -> Result<String> {
 }
 
 /// Whether it is a commit's hash, without a mark.
-fn is_plain(commit: &str) -> bool {
+pub(super) fn is_plain(commit: &str) -> bool {
     !commit.is_empty() && commit.chars().all(|digit| digit.is_ascii_hexdigit())
 }
 
