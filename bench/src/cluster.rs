@@ -36,7 +36,6 @@ const KEYS: usize = 100_000;
 /// The most that a cluster may have.
 const HSMS_MAX: usize = 28;
 
-/// One part: what it measured, as JSON.
 /// The parts, by their names on the command line.
 pub(crate) const PARTS: [(&str, Part); 8] = [
     ("cluster-pinned", pinned),

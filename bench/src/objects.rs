@@ -36,7 +36,6 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_secs(600);
 /// Keys that are listed with their attributes.
 const LISTED: u64 = 10_000;
 
-/// One part: what it measured, as JSON.
 /// The parts, by their names on the command line.
 pub(crate) const PARTS: [(&str, Part); 2] = [("objects", objects), ("listing", listing)];
 

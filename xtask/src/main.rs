@@ -74,7 +74,7 @@ cargo xtask COMMAND
                      benchmarks whose names contain it
   bench --against VERSION|FOLDER [--rounds N] [NAME…]
                      ratios against a release, in paired rounds; fails if a row is surely slower, or the mean of all is.
-                     FOLDER has another build; a relative one starts at the repository's root
+                     FOLDER holds another build's programs; a relative path starts at the repository's root
   bench console      the console's answer times with 28 HSMs and 1,000 backups
   bench lambda       the layer's first signature after a start and after a pause; needs root
   fuzz [--seconds N] [--blind | --keep] [TARGET…]

@@ -140,8 +140,12 @@ fn check(bin: &Path, version: &str) -> Result {
     Err(format!("these are not the programs of {version}: {problem}"))
 }
 
+fn has_drop_in_module(version: &str) -> bool {
+    !["0.1.0", "0.2.0"].contains(&version)
+}
+
 fn missing_file(bin: &Path, version: &str) -> Option<&'static str> {
-    let drop_in = (!["0.1.0", "0.2.0"].contains(&version)).then_some(SOFTHSM2_MODULE);
+    let drop_in = has_drop_in_module(version).then_some(SOFTHSM2_MODULE);
     ["strongroom", MODULE, PROVIDER]
         .into_iter()
         .chain(drop_in)
@@ -180,8 +184,7 @@ fn build(version: &str, work: &Path) -> Result {
         ("libstrongroom_ossl.so", PROVIDER),
     ] {
         let built = work.join("target/release").join(built);
-        // The first releases lack the drop-in module.
-        if name != SOFTHSM2_MODULE || built.exists() {
+        if name != SOFTHSM2_MODULE || has_drop_in_module(version) {
             fs::copy(&built, bin.join(name)).map_err(at(&built))?;
         }
     }

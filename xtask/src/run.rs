@@ -39,7 +39,8 @@ pub(crate) fn check_target_folder(program: &Path) -> Result {
         return Ok(());
     }
     Err(format!(
-        "cargo built {}, but the commands use the programs in target/: run `CARGO_TARGET_DIR={} cargo xtask`",
+        "cargo built {}, but the commands use the programs in target/: set CARGO_TARGET_DIR={}, \
+         and give cargo no default target",
         program.display(),
         root().join("target").display()
     ))
@@ -47,8 +48,11 @@ pub(crate) fn check_target_folder(program: &Path) -> Result {
 
 /// Refuses a second run of a command in this folder, until the file is dropped.
 pub(crate) fn lock(command: &str) -> Result<File> {
-    let path = root().join(format!("target/{command}.lock"));
-    let file = File::create(&path).map_err(at(&path))?;
+    lock_file(&root().join(format!("target/{command}.lock")), command)
+}
+
+fn lock_file(path: &Path, command: &str) -> Result<File> {
+    let file = File::create(path).map_err(at(path))?;
     file.try_lock()
         .map_err(|e| format!("another {command} runs in this folder: wait for it ({e})"))?;
     Ok(file)
@@ -214,6 +218,14 @@ fn shown(command: &Command) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn second_run_is_refused_while_the_first_holds_the_lock() {
+        let path = std::env::temp_dir().join(format!("xtask-lock-{}", std::process::id()));
+        let _first = lock_file(&path, "bench").unwrap();
+        assert!(lock_file(&path, "bench").unwrap_err().starts_with("another bench runs"));
+        std::fs::remove_file(path).unwrap();
+    }
 
     #[test]
     fn other_target_folder_is_refused() {

@@ -218,6 +218,9 @@ fn rate<'a>(
 /// # Errors
 /// If a side does not run.
 pub(crate) fn run() -> Result<Value, String> {
+    if wanted().next().is_none() {
+        return Err("STRONGROOM_BENCH_MECHANISMS is part of no mechanism's name".to_owned());
+    }
     let field = Field::new()?;
     let sides: Vec<Side> = SIDES.into_iter().filter(|side| side.is_there()).collect();
     let mut measured: BTreeMap<(&str, &str), Vec<f64>> = BTreeMap::new();

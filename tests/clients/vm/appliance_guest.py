@@ -50,6 +50,7 @@ def released_image(version, rust):
         run("tar", "-xf", "sources.tar", cwd=sources)
         # The test's own library path has the libraries of today's compiler.
         variables = {"RUSTC": f"{rust}/bin/rustc", "LD_LIBRARY_PATH": "", "CARGO_INCREMENTAL": "0"}
+        variables["CARGO_TARGET_DIR"] = str(sources / "target")
         run(f"{rust}/bin/cargo", "xtask", "dist", "--appliance", cwd=sources, env=variables, timeout=RELEASE_BUILD_TIMEOUT_SECONDS)
         [image] = sources.glob("target/dist-appliance/*.img")
         image.rename(directory / "appliance.img")

@@ -18,7 +18,10 @@ pub(crate) fn reproduce(arguments: &[String]) -> Result {
     };
     let hashes = |folder: &Path| {
         run(Command::new("git").args(["clone", "--quiet"]).arg(root()).arg(folder))?;
-        run(cargo(&["xtask", "dist"]).args(options).current_dir(folder))?;
+        run(cargo(&["xtask", "dist"])
+            .args(options)
+            .current_dir(folder)
+            .env("CARGO_TARGET_DIR", folder.join("target")))?;
         checksums(&folder.join(output))
     };
     // Outside the repository, because cargo also reads the settings of all folders above a build.

@@ -13,7 +13,7 @@ mod revision;
 mod status;
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -28,6 +28,11 @@ use crate::run::{Result, cores, lock, set_verbose, stdout_of};
 /// The project's variables that leave a test as it is. Others may shorten it, or rewrite what it expects.
 const HARMLESS_VARIABLES: [&str; 3] =
     ["STRONGROOM_ADVISORIES", "STRONGROOM_KEEP", "STRONGROOM_RELEASED"];
+/// The scripts' settings for a measurement, which lack the project's prefix.
+const SCRIPT_VARIABLES: [&str; 5] = ["DAYS", "MEASURE", "MEASURE_MS", "MOMENTS", "SIGNATURES"];
+
+/// The items that were due in one run, each with its result unless the deadline left it out.
+type RunResults<'a> = BTreeMap<&'a str, Option<ItemResult>>;
 
 #[derive(Default)]
 struct Options {
@@ -126,19 +131,35 @@ pub(crate) fn release_check(arguments: &[String]) -> Result {
         return report(&selected, &options, &resolver, &record);
     }
     check_variables(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()))?;
-    let unfinished = run(&items, &selected, &options, &resolver, &mut record)?;
-    let reported = report(&selected, &options, &resolver, &record);
-    // A named item may still have an earlier pass.
-    if !options.names.is_empty() && !unfinished.is_empty() {
-        return Err(format!("--minutes left too little time for {}", unfinished.join(", ")));
+    // A benchmark that runs now would fail the item `bench`.
+    drop(lock("bench")?);
+    let results = run(&items, &selected, &options, &resolver, &mut record)?;
+    if !revision::is_plain(&resolver.commit) {
+        let passed = results.values().filter(|it| **it == Some(ItemResult::Passed)).count();
+        let all = selected.len();
+        return Err(format!(
+            "{passed} of {all} items passed, but nothing was recorded: commit first"
+        ));
     }
-    reported
+    let reported = report(&selected, &options, &resolver, &record);
+    if options.names.is_empty() { reported } else { check_finished(&results).and(reported) }
+}
+
+/// A named item must run to its end, even if the record has an earlier pass.
+fn check_finished(results: &RunResults<'_>) -> Result {
+    let unfinished =
+        results.iter().filter(|(_, it)| matches!(it, None | Some(ItemResult::Interrupted)));
+    match &unfinished.map(|(name, _)| *name).collect::<Vec<_>>()[..] {
+        [] => Ok(()),
+        names => Err(format!("--minutes left too little time for {}", names.join(", "))),
+    }
 }
 
 fn check_variables(mut names: impl Iterator<Item = String>) -> Result {
     let changes_tests = |name: &String| {
-        (name.starts_with("STRONGROOM_") || name.starts_with("PROPTEST_"))
-            && !HARMLESS_VARIABLES.contains(&name.as_str())
+        let has_prefix = name.starts_with("STRONGROOM_") || name.starts_with("PROPTEST_");
+        (has_prefix && !HARMLESS_VARIABLES.contains(&name.as_str()))
+            || SCRIPT_VARIABLES.contains(&name.as_str())
     };
     match names.find(changes_tests) {
         Some(name) => Err(format!("{name} may change what the items check: unset it")),
@@ -159,22 +180,23 @@ fn select<'a>(items: &'a [Item], names: &[String]) -> Result<Vec<&'a Item>> {
     Ok(items.iter().filter(is_selected).collect())
 }
 
-/// Runs the items that are due, and returns the names of those that the deadline left without a result.
 fn run<'a>(
     items: &[Item],
     selected: &[&'a Item],
     options: &Options,
     resolver: &StatusResolver,
     record: &mut Record,
-) -> Result<Vec<&'a str>> {
+) -> Result<RunResults<'a>> {
     let mut due = selected.to_vec();
     let is_named = !options.names.is_empty();
-    // Such a result proves nothing, and would replace one that does.
+    // A result with uncommitted changes proves nothing, and would replace one that does.
     let is_recorded = revision::is_plain(&resolver.commit);
     if !is_recorded {
         let files = revision::uncommitted()?;
         if !is_named {
-            return Err(format!("commit or undo these changes, or no result counts:\n{files}"));
+            return Err(format!(
+                "results need a clean working tree: commit or undo these changes:\n{files}"
+            ));
         }
         eprintln!("No result will be recorded, because of uncommitted changes:\n{files}");
     }
@@ -187,9 +209,9 @@ fn run<'a>(
     due.sort_by_cached_key(|item| {
         (resolver.status(record, item), item.tests.is_none(), item.usage)
     });
-    let mut unfinished: Vec<_> = due.iter().map(|item| item.name.as_str()).collect();
+    let mut results: RunResults<'a> = due.iter().map(|item| (item.name.as_str(), None)).collect();
     if due.is_empty() {
-        return Ok(unfinished);
+        return Ok(results);
     }
     eprintln!("Items to run on {}: {}.", resolver.commit, due.len());
     let (before, machine) = (record.clone(), machine());
@@ -208,15 +230,19 @@ fn run<'a>(
             note,
         };
         eprintln!("{:6} s  {:11} {}", entry.seconds, result.name(), item.name);
-        unfinished.retain(|name| *name != item.name || result == ItemResult::Interrupted);
+        if let Some(slot) = results.get_mut(item.name.as_str()) {
+            *slot = Some(result);
+        }
         if !is_recorded {
             return Ok(());
         }
-        check_unchanged()?;
+        check_unchanged().inspect_err(|_| {
+            eprintln!("The files have changed. The run stops when its running items have ended.");
+        })?;
         record.insert(item.name.clone(), status::merge(resolver.entry(&before, item), entry));
         record::write(record)
     })?;
-    Ok(unfinished)
+    Ok(results)
 }
 
 /// Prints the items that have not passed, and the totals. A run only counts the stale ones.
@@ -271,9 +297,17 @@ mod tests {
     fn variables_that_change_tests_are_refused() {
         let check = |name: &str| check_variables(["PATH", name].map(str::to_owned).into_iter());
         assert_eq!(check("STRONGROOM_RELEASED"), Ok(()));
-        for name in ["STRONGROOM_SOAK_SECONDS", "STRONGROOM_BLESS", "PROPTEST_CASES"] {
+        for name in ["STRONGROOM_SOAK_SECONDS", "STRONGROOM_BLESS", "PROPTEST_CASES", "DAYS"] {
             assert!(check(name).unwrap_err().starts_with(name));
         }
+    }
+
+    #[test]
+    fn items_that_the_deadline_left_out_or_ended_are_named() {
+        let mut results = RunResults::from([("a", Some(ItemResult::Passed))]);
+        assert_eq!(check_finished(&results), Ok(()));
+        results.extend([("b", None), ("c", Some(ItemResult::Interrupted))]);
+        assert!(check_finished(&results).unwrap_err().ends_with("for b, c"));
     }
 
     #[test]

@@ -44,12 +44,12 @@ pub(super) fn uncommitted() -> Result<String> {
 
 /// Fails if the checked-out code is no longer that of `commit`.
 pub(super) fn check_unchanged(commit: &str) -> Result {
-    if change(commit, &current()?) == Change::Nothing {
+    let now = current()?;
+    if change(commit, &now) == Change::Nothing {
         return Ok(());
     }
     Err(format!(
-        "the files have changed since the run began on {commit}, so further results would not count: \
-         commit or undo the change, and run again\n{}",
+        "the run began on {commit}, and the files are now those of {now}: run again on a clean working tree\n{}",
         uncommitted()?
     ))
 }
