@@ -84,6 +84,7 @@ class Appliance(Server):
         assert self.process.poll() is None, self.log.read_text()
 
     def spawn(self):
+        self.machine.discard_responses()
         state = "locked" if (self.files / "locked").exists() else "claimed" if (self.dir / "claim.json").exists() else "new"
         assert state != "new" or not any(self.dir.glob("hsms/*")), "init would lock this volume"
         if state != "claimed":

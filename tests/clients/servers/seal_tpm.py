@@ -17,6 +17,7 @@ def sealed(server):
 
 def restart(server, seal, *more):
     server.stop()
+    tpm.discard_responses()
     server.options = ["--token-file", "token", "--backup-to", "backups", "--seal", seal, *more]
     server.start()
 

@@ -1,6 +1,7 @@
 """A TPM for the servers of a test."""
 
 import atexit
+import fcntl
 import os
 import pty
 import socket
@@ -9,6 +10,9 @@ import threading
 import tty
 
 from harness import execute, wait_for
+
+# An empty command with an invalid tag. The relay echoes it, after the responses to all earlier commands.
+MARKER = bytes.fromhex("ffff00000006")
 
 
 class Tpm:
@@ -29,6 +33,7 @@ class Tpm:
 
     def cut_power(self):
         if self.process:
+            self.discard_responses()
             self.process.kill()
             self.process.wait()
         os.makedirs(self.state, exist_ok=True)
@@ -38,9 +43,21 @@ class Tpm:
             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         wait_for("swtpm listens", lambda: self.tools("tpm2_getrandom --hex 1").returncode == 0)
 
+    def discard_responses(self):
+        """The kernel's TPM device drops the response to a killed process. A terminal would give it to the next one."""
+        with open(os.open(self.device, os.O_RDWR | os.O_NOCTTY), "r+b", buffering=0) as device:
+            fcntl.flock(device, fcntl.LOCK_EX)
+            device.write(MARKER)
+            received = b""
+            while not received.endswith(MARKER):
+                received += device.read(4096)
+
     def relay(self):
         commands = open(self.terminal, "rb")
         while header := commands.read(6):
+            if header == MARKER:
+                os.write(self.terminal, MARKER)
+                continue
             command = header + commands.read(int.from_bytes(header[2:], "big") - 6)
             if self.faults and command[6:10] == self.faults[0][0].to_bytes(4, "big"):
                 os.write(self.terminal, bytes.fromhex("80010000000a") + self.faults.pop(0)[1].to_bytes(4, "big"))
