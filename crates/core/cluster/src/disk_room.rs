@@ -68,7 +68,10 @@ impl DiskRoomTracker {
     /// Takes the figure from a peer's message.
     pub(crate) fn reported(&self, node: u64, room: Option<u64>) {
         let mut state = lock(&self.0);
-        if let Some((room, own)) = room.zip(state.own) {
+        if room.is_some_and(|room| room < FULL_DISK_ROOM_BYTES) {
+            // A full disk does not follow this one. It would seem nearly full as soon as this one gains room.
+            state.differences.remove(&node);
+        } else if let Some((room, own)) = room.zip(state.own) {
             state.differences.insert(node, (Instant::now(), i128::from(room) - i128::from(own)));
         }
     }
@@ -98,5 +101,15 @@ mod tests {
             tracker.measured(mib(90), false),
             ClusterRoom { least: mib(90), majority: mib(90) }
         );
+    }
+
+    #[test]
+    fn full_peer_stays_left_out_when_this_disk_gains_room() {
+        let (tracker, mib) = (DiskRoomTracker::default(), |count: u64| count << 20);
+        tracker.measured(mib(100), false);
+        tracker.reported(2, Some(0));
+        assert_eq!(tracker.measured(mib(104), false).least, mib(104));
+        tracker.reported(2, Some(mib(40)));
+        assert_eq!(tracker.measured(mib(104), false).least, mib(40));
     }
 }
