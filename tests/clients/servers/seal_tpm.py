@@ -11,13 +11,19 @@ from harness.servers import INIT, OWNER, Server, assert_healthy, assert_restarts
 from swtpm import Tpm
 
 
+class ServerWithTpm(Server):
+    def start(self):
+        for it in tpm, other_tpm:
+            it.discard_responses()
+        super().start()
+
+
 def sealed(server):
     return next(server.dir.glob("hsms/*/secrets.sealed")).read_bytes()
 
 
 def restart(server, seal, *more):
     server.stop()
-    tpm.discard_responses()
     server.options = ["--token-file", "token", "--backup-to", "backups", "--seal", seal, *more]
     server.start()
 
@@ -50,7 +56,7 @@ def cipher(name):
 
 
 tpm, other_tpm = Tpm("tpm"), Tpm("other-tpm")
-servers = first, second, third = Server(), Server(), Server()
+servers = first, second, third = ServerWithTpm(), ServerWithTpm(), ServerWithTpm()
 strongroom("init", *servers, "--dir", "prod", *INIT)
 make_key("prod", "payroll")
 

@@ -8,6 +8,7 @@ import socket
 import subprocess
 import threading
 import tty
+from contextlib import contextmanager
 
 from harness import execute, wait_for
 
@@ -27,15 +28,17 @@ class Tpm:
         tty.setraw(device)
         self.device = os.ttyname(device)
         self.seal = f"tpm:device={self.device}"
-        self.cut_power()
+        self.start()
         atexit.register(lambda: self.process.kill())
         threading.Thread(target=self.relay, daemon=True).start()
 
     def cut_power(self):
-        if self.process:
-            self.discard_responses()
+        with self.exclusive_use():
             self.process.kill()
             self.process.wait()
+            self.start()
+
+    def start(self):
         os.makedirs(self.state, exist_ok=True)
         self.process = subprocess.Popen([
             "swtpm", "socket", "--tpm2", "--tpmstate", f"dir={self.state}", "--flags", "not-need-init,startup-clear",
@@ -45,12 +48,19 @@ class Tpm:
 
     def discard_responses(self):
         """The kernel's TPM device drops the response to a killed process. A terminal would give it to the next one."""
+        with self.exclusive_use():
+            pass
+
+    @contextmanager
+    def exclusive_use(self):
+        """Takes the lock that the servers take, and reads all responses that are left."""
         with open(os.open(self.device, os.O_RDWR | os.O_NOCTTY), "r+b", buffering=0) as device:
             fcntl.flock(device, fcntl.LOCK_EX)
             device.write(MARKER)
             received = b""
             while not received.endswith(MARKER):
                 received += device.read(4096)
+            yield
 
     def relay(self):
         commands = open(self.terminal, "rb")
