@@ -143,6 +143,21 @@ impl Region {
         self.scratch.write("one.json", config.to_string())
     }
 
+    /// For each HSM, a configuration that begins at it and has [`wait_for_slow_hsms`].
+    ///
+    /// # Panics
+    /// If they can't be read or written.
+    #[must_use]
+    pub fn configs_for_counting_logins(&self) -> Vec<PathBuf> {
+        let config = |hsm| {
+            let file = self.scratch.file(&format!("hsm-{hsm}.json"));
+            std::fs::rename(self.config_beginning_at(hsm), &file).expect("a configuration");
+            wait_for_slow_hsms(&file);
+            file
+        };
+        (0..self.hsms().len()).map(config).collect()
+    }
+
     /// Waits until all HSMs run, one leads, the voters are complete (otherwise one loss could cost the majority), and
     /// all have applied the same entries to the same state. A witness has no state, and only has to run.
     ///
@@ -246,4 +261,16 @@ impl Region {
         let description: Value = serde_json::from_slice(&text).expect("JSON");
         description["hsms"][hsm].clone()
     }
+}
+
+/// Lengthens the ping timeout in a client's configuration. A client that leaves a slow HSM during a login repeats it
+/// at another, and the cluster counts both attempts.
+///
+/// # Panics
+/// If the file can't be read or written.
+pub fn wait_for_slow_hsms(config: &Path) {
+    let text = std::fs::read(config).expect("a configuration");
+    let mut members: Value = serde_json::from_slice(&text).expect("an object");
+    members["ping_timeout_ms"] = 30_000.into();
+    std::fs::write(config, members.to_string()).expect("a configuration");
 }

@@ -39,6 +39,7 @@ pub use c_program::{clock_library, compile, compile_for_windows, compile_module,
 pub use cache::{CacheLock, alone_in, kept};
 pub use calls::{code, with_parameter};
 pub use clock::AdjustableClock;
+pub use cluster::wait_for_slow_hsms;
 pub use cpu_quota::CpuQuota;
 pub use debian::{debian_file, pkcs11_engine};
 pub use java::{Java, jars};

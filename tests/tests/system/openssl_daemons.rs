@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use strongroom_tests::{
-    P256, Program, Region, Site, TlsServer, free_port, manual_blocks, program, wait_until,
+    P256, Program, Region, Site, TlsServer, free_port, manual_blocks, program, wait_for_slow_hsms,
+    wait_until,
 };
 
 /// PostgreSQL's user: never root.
@@ -17,6 +18,7 @@ const CONNECTIONS: usize = 12;
 #[ignore = "needs a system daemon: cargo xtask test --system"]
 fn servers_with_debians_configuration_have_their_keys_in_the_hsm() {
     let site = Site::new("ossl-daemons", 3);
+    wait_for_slow_hsms(&site.folder.file("client.json"));
     let (key, certificate) = site.certified("web", P256);
     let key = fs::read(key).expect("a key file");
     site.folder.write("web.key", &key);

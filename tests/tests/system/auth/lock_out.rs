@@ -11,11 +11,7 @@ const WRONG: &str = "crypto_user:wrong-password";
 /// A cluster, and for each HSM a configuration that begins with it. Each HSM has verified the password.
 fn warm_cluster(name: &str) -> (Region, Vec<PathBuf>) {
     let region = Region::cluster(name, 3);
-    let copy = |hsm| {
-        let config = std::fs::read(region.config_beginning_at(hsm)).expect("a configuration");
-        region.scratch.write(&format!("hsm-{hsm}.json"), config)
-    };
-    let configs: Vec<_> = (0..3).map(copy).collect();
+    let configs = region.configs_for_counting_logins();
     for config in &configs {
         log_in(&region, config, region.variable("CLOUDHSM_PIN")).ok();
     }

@@ -11,6 +11,7 @@ use crate::cli::calling::{User, data, refusal, single};
 #[ignore = "an extended test: cargo xtask test --extended"]
 fn password_rotates_under_load_and_old_replicas_lock_nobody() {
     let region = Region::cluster("password-rotation", 3);
+    let configs = region.configs_for_counting_logins();
     let old = User::crypto_user(&region);
     let [new, wrong] = ["second-password", "wrong-password"]
         .map(|password| User::new(&old.name, old.role, password));
@@ -22,10 +23,6 @@ fn password_rotates_under_load_and_old_replicas_lock_nobody() {
         single(&region, by, &command).output()
     };
     // Two on each HSM, all at once.
-    let configs = [0, 1, 2].map(|hsm| {
-        let config = std::fs::read(region.config_beginning_at(hsm)).expect("a file");
-        region.scratch.write(&format!("hsm-{hsm}.json"), config)
-    });
     let start_old_replicas = || {
         std::thread::scope(|scope| {
             let replicas = configs.iter().chain(&configs).map(|config| {
@@ -47,7 +44,8 @@ fn password_rotates_under_load_and_old_replicas_lock_nobody() {
         load.everybody_goes_on();
         assert!(listed(&region, &old.name)["previous-password-valid-until"].is_string());
         // One attempt is left, so the replicas compete for it.
-        let refusals = [(); 4].map(|()| refusal(&single(&region, &wrong, "key list").output()));
+        let guess = || single(&region, &wrong, "key list").env("STRONGROOM_CONFIG", &configs[0]);
+        let refusals = [(); 4].map(|()| refusal(&guess().output()));
         for output in start_old_replicas() {
             data(&output);
         }
@@ -68,7 +66,17 @@ fn password_rotates_under_load_and_old_replicas_lock_nobody() {
     log_in(&new).expect("C_Login");
     module.finalize().expect("C_Finalize");
 
-    let query = |command| serde_json::Value::from(region.audited_changes(command)).to_string();
-    assert!(query("rotate-password").contains(r#""keep_previous_seconds":3600"#));
-    assert_eq!(query("open-login").matches(r#""previous_password":true"#).count(), 7);
+    let rotations = region.audited_changes("rotate-password");
+    let [first, .., last] = &rotations[..] else { panic!("{rotations:?}") };
+    assert_eq!(first["keep_previous_seconds"], 3600);
+    let grace_period = first["index"].as_u64()..last["index"].as_u64();
+    let logins = region.audited_changes("open-login");
+    for login in &logins {
+        let is_previous =
+            login["target_user"] == old.name && grace_period.contains(&login["index"].as_u64());
+        assert_eq!(login["previous_password"] == true, is_previous, "{login}");
+    }
+    // Six replicas and the refused rotation. An election makes a client log in again.
+    let count = logins.iter().filter(|login| login["previous_password"] == true).count();
+    assert!(count >= 7, "{logins:?}");
 }

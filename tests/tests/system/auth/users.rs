@@ -109,12 +109,7 @@ fn a_thousand_guesses_at_all_hsms_at_once_are_five() {
     const GUESSES: usize = 168;
     let region = Region::cluster("guesses", 3);
     let right = User::crypto_user(&region);
-    let configs: Vec<_> = (0..3)
-        .map(|hsm| {
-            let config = std::fs::read(region.config_beginning_at(hsm)).expect("a configuration");
-            region.scratch.write(&format!("hsm-{hsm}.json"), config)
-        })
-        .collect();
+    let configs = region.configs_for_counting_logins();
     let messages: Vec<String> = std::thread::scope(|scope| {
         let sessions: Vec<_> = (0..SESSIONS)
             .map(|session| {
